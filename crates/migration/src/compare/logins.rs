@@ -1,7 +1,7 @@
 //! Enumerates the logins that each role admits, and compares their tokens.
 //!
 //! A token's policies come from its role, its entity, and choices that are made at login: the external groups that a JWT
-//! reports, or the policies that the caller of a token role selects. A request is newly allowed if one of these parts
+//! reports, the mappings that match at an LDAP or GitHub mount, or the policies that the caller of a token role selects. A request is newly allowed if one of these parts
 //! allows it and another no longer restricts it, so each part that differs is tried with each other part.
 
 use super::{
@@ -9,8 +9,9 @@ use super::{
     access::{AccessComparer, GENERATED_NAME_PREFIX, Pair},
     entity_templates,
     index::{TokenAccess, neutral_accessor},
+    mappings::Mappings,
 };
-use crate::snapshot::{Entity, Fields, Gap, Group, Mount, Namespace};
+use crate::snapshot::{CONFIG_ROLE, Entity, Fields, Gap, Group, Mount, Namespace};
 use conclave_types::name::matches_glob;
 use conclave_vault_policy as policy;
 use serde_json::Value;
@@ -37,10 +38,10 @@ struct Holder<'a> {
     is_representative: bool,
 }
 
-/// An external group or policies that a token may or may not have.
+/// External groups or policies that a token may or may not have.
 struct Choice<'a> {
     label: String,
-    groups: Pair<Option<&'a Group>>,
+    groups: Pair<Vec<&'a Group>>,
     policies: Pair<Vec<String>>,
     is_identical: bool,
 }
@@ -55,6 +56,8 @@ struct MountComparer<'c, 'a> {
     metadata_keys: Vec<&'c str>,
 }
 
+const LOST_BATCH_TYPE: &str =
+    "its tokens can be renewed and create tokens, but are batch tokens at the source";
 const UNKNOWN_VALUE: &str = "NAME";
 /// The number of further values that are tried for what only a login reveals.
 const UNKNOWN_VALUES_MAX: usize = 64;
@@ -69,7 +72,12 @@ pub fn permissions(source: &Namespace, destination: &Namespace) -> PermissionCom
         let Some(new) = destination.auth_mounts.get(path) else {
             continue;
         };
-        for (name, finding) in MountComparer::new(&comparer, path, &old.engine).roles([old, new]) {
+        let mount_comparer = MountComparer::new(&comparer, path, &old.engine);
+        let findings = match old.has_mappings() {
+            true => Vec::from_iter(mount_comparer.mapped_logins([old, new])),
+            false => mount_comparer.roles([old, new]),
+        };
+        for (name, finding) in findings {
             comparison.roles.insert((path.clone(), name), finding);
         }
     }
@@ -146,9 +154,7 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             let finding = if let Some(problem) = self.problem(name, old_role) {
                 Finding::new(Verdict::Unverifiable, problem)
             } else if issues_batch_tokens(old, old_role) && !issues_batch_tokens(new, new_role) {
-                let detail =
-                    "its tokens can be renewed and create tokens, but are batch tokens at the source";
-                Finding::new(Verdict::Wider, detail)
+                Finding::new(Verdict::Wider, LOST_BATCH_TYPE)
             } else if has_one_holder {
                 let tokens = self.tokens_of_account(name, roles, &grants);
                 policies.clone_from(&tokens[0].policies);
@@ -172,6 +178,67 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             findings.push((name.clone(), Finding { policies, ..finding }));
         }
         findings
+    }
+
+    /// Compares every login at an LDAP or GitHub mount. `None` unless both servers have configured it.
+    fn mapped_logins(&self, [old, new]: Pair<&Mount>) -> Option<(String, Finding)> {
+        let configs = [old.config.as_ref()?, new.config.as_ref()?];
+        let mappings = [Mappings::new(old)?, Mappings::new(new)?];
+        let grants = [0, 1].map(|side| {
+            let mut grant = RoleGrant::new(configs[side]);
+            grant.policies.extend(mappings[side].default_policies());
+            grant
+        });
+        let servers = &self.comparer.servers;
+        let finding = if servers[0]
+            .namespace
+            .gaps
+            .contains(&Gap::Entries(self.path.to_owned()))
+        {
+            Finding::new(Verdict::Unverifiable, "the token may not read all its mappings")
+        } else if let Some(problem) = self.comparer.identity_problem() {
+            Finding::new(Verdict::Unverifiable, problem)
+        } else if issues_batch_tokens(old, configs[0]) && !issues_batch_tokens(new, configs[1]) {
+            Finding::new(Verdict::Wider, LOST_BATCH_TYPE)
+        } else {
+            let choices = self.mapping_choices(&mappings);
+            self.worst_login(&grants, &self.holders(), &Vec::from_iter(&choices))
+        };
+        let [RoleGrant { policies, .. }, _] = grants;
+        let policies = policies.into_iter().collect();
+        Some((CONFIG_ROLE.to_owned(), Finding { policies, ..finding }))
+    }
+
+    /// Each group that a mapping or an external group names, and each mapped user.
+    fn mapping_choices(&self, mappings: &Pair<Mappings<'_>>) -> Vec<Choice<'a>> {
+        let servers = &self.comparer.servers;
+        let aliases = servers
+            .iter()
+            .flat_map(|server| server.group_aliases(&self.accessor));
+        let mapped_groups = mappings.iter().flat_map(Mappings::group_names);
+        let groups: BTreeSet<&str> = mapped_groups.chain(aliases.map(String::as_str)).collect();
+        let users: BTreeSet<&str> = mappings.iter().flat_map(Mappings::user_names).collect();
+        let groups = groups.into_iter().map(|name| {
+            (
+                format!("group {name}"),
+                mappings.each_ref().map(|mappings| mappings.of_group(name)),
+            )
+        });
+        let users = users.into_iter().map(|name| {
+            (
+                format!("user {name}"),
+                mappings.each_ref().map(|mappings| mappings.of_user(name)),
+            )
+        });
+        let choices = groups.chain(users).map(|(label, grants)| {
+            let external_groups = [0, 1].map(|side| {
+                let names = grants[side].groups.iter();
+                let groups = names.filter_map(|name| servers[side].group_by_alias(&self.accessor, name));
+                groups.collect()
+            });
+            self.choice(label, external_groups, grants.map(|grant| grant.policies))
+        });
+        choices.collect()
     }
 
     /// Why a role's logins cannot be enumerated, if they cannot.
@@ -273,7 +340,8 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             .iter()
             .flat_map(|server| server.group_aliases(&self.accessor));
         let choices = names.collect::<BTreeSet<_>>().into_iter().map(|name| {
-            let groups = [0, 1].map(|side| servers[side].group_by_alias(&self.accessor, name));
+            let groups =
+                [0, 1].map(|side| Vec::from_iter(servers[side].group_by_alias(&self.accessor, name)));
             self.choice(format!("external group {name}"), groups, Pair::default())
         });
         choices.collect()
@@ -301,17 +369,12 @@ impl<'c, 'a> MountComparer<'c, 'a> {
                 Vec::from_iter((is_allowed && !is_disallowed).then(|| name.clone()))
             });
             let is_selectable = policies.iter().any(|policies| !policies.is_empty());
-            is_selectable.then(|| self.choice(format!("policy {name}"), [None, None], policies))
+            is_selectable.then(|| self.choice(format!("policy {name}"), Pair::default(), policies))
         });
         choices.collect()
     }
 
-    fn choice(
-        &self,
-        label: String,
-        groups: Pair<Option<&'a Group>>,
-        policies: Pair<Vec<String>>,
-    ) -> Choice<'a> {
+    fn choice(&self, label: String, groups: Pair<Vec<&'a Group>>, policies: Pair<Vec<String>>) -> Choice<'a> {
         let mut choice = Choice {
             label,
             groups,
@@ -394,7 +457,9 @@ impl<'c, 'a> MountComparer<'c, 'a> {
                     .iter()
                     .flat_map(|choice| choice.policies[side].iter().cloned()),
             );
-            let groups = choices.iter().filter_map(|choice| choice.groups[side]);
+            let groups = choices
+                .iter()
+                .flat_map(|choice| choice.groups[side].iter().copied());
             self.comparer.servers[side].access(policies, holder.entities[side], groups.collect())
         });
         let Some(names) = &holder.alias else {

@@ -9,6 +9,7 @@
 //! | `extra_routes` | what a token gains through routes that Vault lacks |
 //! | `listable` | the directories that a server can list |
 //! | `logins` | enumerates the logins that each role admits |
+//! | `mappings` | what the mappings of an LDAP or GitHub mount give to a login |
 
 mod access;
 pub(crate) mod entity_templates;
@@ -16,6 +17,7 @@ mod extra_routes;
 mod index;
 mod listable;
 mod logins;
+mod mappings;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -30,7 +32,7 @@ use std::collections::BTreeMap;
 #[derive(Default, Debug)]
 pub struct PermissionComparison {
     /// By the mount's path below `auth/`, and the name. A finding covers every entity and external group that can
-    /// log in through the role.
+    /// log in through the role. An LDAP or GitHub mount has one finding, named `config`, which covers its mappings too.
     pub roles: BTreeMap<(String, String), Finding>,
     /// By the ID at the source. A finding covers the policies of the entity and its groups.
     pub entities: BTreeMap<String, Finding>,

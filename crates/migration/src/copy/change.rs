@@ -11,7 +11,7 @@ use super::{
 use crate::{
     report::Status,
     server::{encode_path, full_path, warnings_of},
-    snapshot::{Fields, Object},
+    snapshot::{Fields, Mount, Object},
 };
 use conclave_client::ClientError;
 use futures::{StreamExt, stream};
@@ -26,8 +26,8 @@ pub(super) struct Change<'a> {
     pub(super) decision: Decision,
     /// More fields for the request, which a read does not return.
     pub(super) extra: Fields,
-    /// The name and value of a credential for the request.
-    pub(super) credential: Option<(&'static str, &'a str)>,
+    /// The names and values of credentials for the request.
+    pub(super) credentials: BTreeMap<&'static str, &'a str>,
     /// Phrases for the report.
     pub(super) notes: Vec<String>,
     /// The next [`Record::logins_digest`].
@@ -38,7 +38,7 @@ pub(super) struct Change<'a> {
 pub(super) enum Decision {
     Create,
     Update,
-    /// Disable the mount and enable it again.
+    /// Delete it and create it again.
     Replace,
     Unchanged,
     /// It differs, and the operator chose Conclave's.
@@ -106,10 +106,33 @@ impl<'a> NamespaceCopy<'a> {
             source_fields,
             decision,
             extra: Fields::new(),
-            credential: None,
+            credentials: BTreeMap::new(),
             notes: Vec::new(),
             logins_digest: None,
         }
+    }
+
+    /// Plans an object that exists without being written, unless both servers have its `defaults`.
+    pub(super) fn plan_built_in(
+        &self,
+        object: Object,
+        source_fields: Fields,
+        defaults: &Fields,
+    ) -> Option<Change<'a>> {
+        let has_defaults = |fields: &Fields| differences(&object, defaults, fields).is_empty();
+        let is_unwritten = self.record(&object).is_none()
+            && object
+                .get(&self.destination)
+                .is_none_or(|fields| has_defaults(&fields));
+        if is_unwritten && has_defaults(&source_fields) {
+            return None;
+        }
+        let mut change = self.plan(object, source_fields, is_unwritten);
+        // A dry run cannot read it in a new mount or namespace, and must report the same.
+        if is_unwritten && change.decision == Decision::Update {
+            change.decision = Decision::Create;
+        }
+        Some(change)
     }
 
     /// Whether an object in Conclave is as an import left it.
@@ -121,7 +144,7 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     /// Applies the changes, and adds them to the report.
-    pub(super) async fn apply_and_report(&mut self, changes: Vec<Change<'a>>) -> Result<(), ClientError> {
+    pub(super) async fn apply_and_report(&mut self, changes: Vec<Change<'_>>) -> Result<(), ClientError> {
         for batch in changes.chunks(BATCH_OBJECTS) {
             for outcome in self.apply(batch).await? {
                 self.finish(outcome);
@@ -132,7 +155,7 @@ impl<'a> NamespaceCopy<'a> {
 
     /// Applies a batch of changes. Afterwards the snapshot of the destination has what was read back, or in a dry run
     /// what would have been written.
-    pub(super) async fn apply(&mut self, changes: &[Change<'a>]) -> Result<Vec<Applied>, ClientError> {
+    pub(super) async fn apply(&mut self, changes: &[Change<'_>]) -> Result<Vec<Applied>, ClientError> {
         self.run.progress.check()?;
         let mut former_records = BTreeMap::new();
         for Change { object, decision, .. } in changes {
@@ -149,8 +172,9 @@ impl<'a> NamespaceCopy<'a> {
         }
         self.ledger.save().await?;
         // Every other kind changes the namespace's permissions, and such writes conflict with each other.
-        let is_independent =
-            |change: &Change<'_>| matches!(change.object, Object::Entity(_) | Object::Role { .. });
+        let is_independent = |change: &Change<'_>| {
+            matches!(change.object, Object::Entity(_) | Object::Role { .. }) || change.object.is_mapping()
+        };
         let concurrency = if changes.iter().all(is_independent) {
             self.run.options.concurrency
         } else {
@@ -190,13 +214,13 @@ impl<'a> NamespaceCopy<'a> {
         self.ledger.forget_below(&full_path(&self.source.path, &prefix));
     }
 
-    async fn write(&self, change: &Change<'a>) -> Result<Written, ClientError> {
+    async fn write(&self, change: &Change<'_>) -> Result<Written, ClientError> {
         #[derive(Serialize)]
         struct Body<'b> {
             #[serde(flatten)]
             fields: Fields,
             #[serde(flatten)]
-            credential: BTreeMap<&'static str, &'b str>,
+            credentials: &'b BTreeMap<&'static str, &'b str>,
         }
         let (object, server) = (&change.object, &self.destination_server);
         if !change.decision.writes() {
@@ -217,7 +241,7 @@ impl<'a> NamespaceCopy<'a> {
         fields.extend(change.extra.clone());
         let body = Body {
             fields,
-            credential: change.credential.into_iter().collect(),
+            credentials: &change.credentials,
         };
         let Some(path) = encode_path(&path) else {
             return Ok(Written::Rejected(
@@ -238,7 +262,7 @@ impl<'a> NamespaceCopy<'a> {
         Ok(Written::Stored { fields, warnings })
     }
 
-    fn conclude(&mut self, change: &Change<'a>, write_result: Written) -> Applied {
+    fn conclude(&mut self, change: &Change<'_>, write_result: Written) -> Applied {
         let (object, mut notes) = (&change.object, change.notes.clone());
         let (status, reason) = match (write_result, &change.decision) {
             (Written::Rejected(reason), Decision::Create) if self.is_optional_mount(object) => {
@@ -293,17 +317,21 @@ impl<'a> NamespaceCopy<'a> {
 
     /// Whether the run succeeds without this mount. Older nodes reject these types.
     fn is_optional_mount(&self, object: &Object) -> bool {
-        let Object::SecretMount(path) = object else {
-            return false;
-        };
-        let mount = self.source.secret_mounts.get(path);
-        mount.is_some_and(|mount| {
-            mount.is_dynamic() || (mount.has_keys() && !self.run.options.requires_keys())
-        })
+        match object {
+            Object::SecretMount(path) => self.source.secret_mounts.get(path).is_some_and(|mount| {
+                mount.is_dynamic() || (mount.has_keys() && !self.run.options.requires_keys())
+            }),
+            Object::AuthMount(path) => self
+                .source
+                .auth_mounts
+                .get(path)
+                .is_some_and(Mount::is_recent_method),
+            _ => false,
+        }
     }
 
     /// Records Conclave's current state of an object as the one that an import left.
-    fn record_match(&mut self, change: &Change<'a>) {
+    fn record_match(&mut self, change: &Change<'_>) {
         let object = &change.object;
         let digest = object
             .get(&self.destination)

@@ -16,6 +16,8 @@
 //! password = "…"
 //! ["aws/config/root"]
 //! secret_key = "…"
+//! ["auth/ldap/config"]
+//! bindpass = "…"
 //! ```
 
 use serde::Deserialize;
@@ -43,6 +45,10 @@ struct Entry {
     private_key: Option<Credential>,
     access_key: Option<Credential>,
     secret_key: Option<Credential>,
+    binddn: Option<Credential>,
+    bindpass: Option<Credential>,
+    client_tls_cert: Option<Credential>,
+    client_tls_key: Option<Credential>,
     /// The fields that were asked for.
     #[serde(skip)]
     used_fields: RefCell<BTreeSet<&'static str>>,
@@ -53,13 +59,17 @@ struct Entry {
 struct Credential(String);
 
 const EXPECTED: &str = "expected one table per path, with one of password, oidc_client_secret, token_reviewer_jwt, \
-                        private_key, secret_key (strings), secret_ids and tokens (lists of strings)";
+                        private_key, secret_key, bindpass (strings), secret_ids and tokens (lists of strings)";
 /// The fields that one path may combine, in the order of `Entry::fields`. An account's name needs its secret.
-const COMBINATIONS: [&[&str]; 4] = [
+const COMBINATIONS: [&[&str]; 8] = [
     &["password", "username"],
     &["password", "private_key"],
     &["password", "username", "private_key"],
     &["access_key", "secret_key"],
+    &["binddn", "bindpass"],
+    &["client_tls_cert", "client_tls_key"],
+    &["bindpass", "client_tls_cert", "client_tls_key"],
+    &["binddn", "bindpass", "client_tls_cert", "client_tls_key"],
 ];
 
 impl Credentials {
@@ -84,7 +94,7 @@ impl Credentials {
             let nonempty_fields: Vec<_> = nonempty_fields.collect();
             let names: Vec<&str> = nonempty_fields.iter().map(|(name, _)| *name).collect();
             let is_valid = match names[..] {
-                ["username" | "access_key"] => false,
+                ["username" | "access_key" | "binddn" | "client_tls_cert" | "client_tls_key"] => false,
                 [_] => true,
                 _ => COMBINATIONS.contains(&names.as_slice()),
             };
@@ -92,7 +102,8 @@ impl Credentials {
             if !is_valid || values.any(|value| value.0.is_empty()) {
                 return Err(format!(
                     "{path}: it must have exactly one field, which is not empty; a password may have username and \
-                     private_key with it, and a secret_key its access_key"
+                     private_key with it, a secret_key its access_key, and a bindpass its binddn; client_tls_cert \
+                     and client_tls_key go together"
                 ));
             }
             if credentials
@@ -131,7 +142,7 @@ impl Entry {
         fields.any(|(name, values)| !values.is_empty() && !self.used_fields.borrow().contains(name))
     }
 
-    fn fields(&self) -> [(&'static str, &[Credential]); 9] {
+    fn fields(&self) -> [(&'static str, &[Credential]); 13] {
         [
             ("password", self.password.as_slice()),
             ("oidc_client_secret", self.oidc_client_secret.as_slice()),
@@ -142,6 +153,10 @@ impl Entry {
             ("private_key", self.private_key.as_slice()),
             ("access_key", self.access_key.as_slice()),
             ("secret_key", self.secret_key.as_slice()),
+            ("binddn", self.binddn.as_slice()),
+            ("bindpass", self.bindpass.as_slice()),
+            ("client_tls_cert", self.client_tls_cert.as_slice()),
+            ("client_tls_key", self.client_tls_key.as_slice()),
         ]
     }
 }

@@ -2,27 +2,33 @@
 
 use crate::snapshot::{
     Fields, MOUNT_FLAGS, Object,
-    normalize::{LITERAL_OPTIONS, SYSTEM_TTL_S, is_unset},
-    to_fields,
+    normalize::{LITERAL_OPTIONS, LOCKOUT, LOCKOUT_DISABLE, LOCKOUT_NUMBERS, SYSTEM_TTL_S, is_unset},
+    oidc, to_fields,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 /// Fields that a read returns, but that are not settings.
-const READ_ONLY_FIELDS: [&str; 7] = [
+const READ_ONLY_FIELDS: [&str; 12] = [
     LITERAL_OPTIONS,
+    oidc::EFFECTIVE_ISSUER,
     "accessor",
+    "bindpass_set",
+    "client_tls_cert",
+    "client_tls_key_set",
+    "has_credentials",
     "is_fetched",
     "oidc_client_secret_set",
     "password_set",
+    "secret_key_set",
     "token_reviewer_jwt_set",
-    "user_lockout_config",
 ];
 /// It can be set only when an AppRole role is created, and has no effect without replication.
 const LOCAL_SECRET_IDS: &str = "local_secret_ids";
 /// Settings that Conclave rejects. They are listed so that a dry run reports them too.
-const UNSUPPORTED_FIELDS: [&str; 9] = [
+const UNSUPPORTED_FIELDS: [&str; 10] = [
+    "identity_token_audience",
     "metadata_cas_required",
     "ocsp_ca_certificates",
     "ocsp_enabled",
@@ -111,6 +117,13 @@ pub(super) fn request(
             if let Some(options) = source_fields.get(LITERAL_OPTIONS) {
                 body.insert("options".to_owned(), options.clone());
             }
+            if let Some(lockout) = body.get_mut(LOCKOUT).and_then(Value::as_object_mut) {
+                // A tune request keeps the lockout settings that it omits.
+                for (name, _) in LOCKOUT_NUMBERS {
+                    lockout.entry(name).or_insert("0".into());
+                }
+                lockout.entry(LOCKOUT_DISABLE).or_insert(false.into());
+            }
             return mount_request(object, body, destination_fields.is_none());
         }
         Object::Entity(_) => {
@@ -120,6 +133,12 @@ pub(super) fn request(
             );
         }
         Object::Group(_) => return ("sys/import/group".to_owned(), to_fields(&json!({"group": body}))),
+        Object::Oidc(route) => {
+            if let ("client", name) = oidc::split(route) {
+                body.remove(oidc::SECRET_DIGEST);
+                return (format!("sys/import/oidc-client/{name}"), body);
+            }
+        }
         Object::Role { .. } if destination_fields.is_some() => drop(body.remove(LOCAL_SECRET_IDS)),
         Object::AuthConfig(_) => body.retain(|name, value| name != "ocsp_cache_size" || !is_unset(value)),
         Object::Policy(_) => body.retain(|name, value| name != "expiration" || !is_unset(value)),

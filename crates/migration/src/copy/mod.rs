@@ -8,6 +8,10 @@
 //! | `fields` | compares an object's fields, and builds its write request |
 //! | `change` | decides whether an object is written, writes it and reads it back |
 //! | `mounts`, `policies`, `identities`, `roles`, `quotas` | the rules for each kind of object |
+//! | `mapped_logins` | the configuration and mappings of LDAP and GitHub mounts |
+//! | `aws_logins` | the configuration of AWS auth mounts, and what is special about their roles |
+//! | `service_account` | the account with which an auth mount logs in to its directory or to AWS |
+//! | `oidc` | identity tokens and the OIDC provider |
 //! | `login_blocks` | the roles that must wait for an entity or a group |
 //! | `unsupported`, `server_settings` | features that Conclave lacks |
 //! | `audit_devices` | compares audit devices, and enables none |
@@ -28,6 +32,7 @@
 //! - Every step can be repeated, so a run that was killed anywhere resumes.
 
 mod audit_devices;
+mod aws_logins;
 mod change;
 mod credentials;
 mod credentials_file;
@@ -39,8 +44,10 @@ mod fields;
 mod identities;
 mod ledger;
 mod login_blocks;
+mod mapped_logins;
 mod mounts;
 mod namespace;
+mod oidc;
 pub mod one_mount;
 mod options;
 mod pki;
@@ -51,6 +58,7 @@ mod revoked_credentials;
 mod roles;
 mod secrets;
 mod server_settings;
+mod service_account;
 mod ssh;
 mod transit;
 mod unsupported;

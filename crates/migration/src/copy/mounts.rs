@@ -35,7 +35,7 @@ impl<'a> NamespaceCopy<'a> {
             .source
             .auth_mounts
             .iter()
-            .filter(|(_, mount)| mount.role_directory().is_some());
+            .filter(|(_, mount)| mount.is_supported_method());
         let methods: Vec<String> = methods.map(|(path, _)| path.clone()).collect();
         self.start_step("copying", "mounts", 0);
         let mounts = engines.iter().cloned().map(Object::SecretMount);
@@ -67,6 +67,11 @@ impl<'a> NamespaceCopy<'a> {
         source.is_some() && source == self.destination.secret_mounts.get(path).and_then(version)
     }
 
+    /// Whether the auth mount at this path stays at the source, because the nodes are too old for its type.
+    pub(super) fn is_left_out(&self, path: &str) -> bool {
+        self.failed_objects.get(&Object::AuthMount(path.to_owned())) == Some(&Status::NotCopied)
+    }
+
     fn plan_mount(&self, object: Object) -> Change<'a> {
         let (source_fields, destination_fields) = (
             object.get(&self.source).unwrap_or_default(),
@@ -94,14 +99,6 @@ impl<'a> NamespaceCopy<'a> {
                               copied; --overwrite disables Conclave's";
                 change.decision = Decision::Held(Status::Conflict, reason.to_owned());
             }
-        }
-        if change
-            .source_fields
-            .get("user_lockout_config")
-            .is_some_and(|config| !normalize::is_unset(config))
-        {
-            let note = "its lockout settings are not copied: five failures lock a user out for 15 minutes";
-            change.notes.push(note.to_owned());
         }
         change
     }
@@ -143,9 +140,16 @@ impl<'a> NamespaceCopy<'a> {
         }
         let is_imported = self.record(&mount).is_some_and(|record| record.is_created)
             || self.record(&config).is_some_and(|record| record.digest.is_some());
-        self.copy_auth_config(path, credential_field, credential).await?;
+        let has_same_config = match engine.as_str() {
+            "ldap" | "github" => self.may_copy_mapped_config(path),
+            "aws" => self.copy_aws_login_config(path).await?,
+            _ => {
+                self.copy_auth_config(path, credential_field, credential).await?;
+                !self.failed_objects.contains_key(&config)
+            }
+        };
         // If Conclave's own mount trusts another issuer, its logins must not get the source's entities.
-        if is_imported || !self.failed_objects.contains_key(&config) {
+        if is_imported || has_same_config {
             let (source, destination) = (
                 &self.source.auth_mounts[path],
                 &self.destination.auth_mounts[path],
@@ -180,6 +184,15 @@ impl<'a> NamespaceCopy<'a> {
         Ok(())
     }
 
+    /// Reports an auth mount's configuration that only Conclave has.
+    pub(super) fn report_own_config(&mut self, config: Object) {
+        let is_unconfigured = self.is_gone_at_source(&config);
+        if is_unconfigured && config.get(&self.destination).is_some() && !self.has_no_settings(&config) {
+            let reason = "it is configured in Conclave, but not at the source; accept that with --keep";
+            self.hold(config, Status::Conflict, reason.to_owned());
+        }
+    }
+
     /// A write replaces the whole configuration, including the credential that no read returns.
     async fn copy_auth_config(
         &mut self,
@@ -189,11 +202,7 @@ impl<'a> NamespaceCopy<'a> {
     ) -> Result<(), ClientError> {
         let object = Object::AuthConfig(path.to_owned());
         let Some(mut change) = self.plan_config(object.clone()) else {
-            let is_unconfigured = object.get(&self.source).is_none() && self.is_gone_at_source(&object);
-            if is_unconfigured && object.get(&self.destination).is_some() && !self.has_no_settings(&object) {
-                let reason = "it is configured in Conclave, but not at the source; accept that with --keep";
-                self.hold(object, Status::Conflict, reason.to_owned());
-            }
+            self.report_own_config(object);
             return Ok(());
         };
         let is_needed =
@@ -216,7 +225,9 @@ impl<'a> NamespaceCopy<'a> {
             _ => {}
         }
         let placeholder = (is_needed && field == CLIENT_SECRET).then_some(PLACEHOLDER_CLIENT_SECRET);
-        change.credential = credential.or(placeholder).map(|value| (field, value));
+        change
+            .credentials
+            .extend(credential.or(placeholder).map(|value| (field, value)));
         if field == REVIEWER_JWT
             && !is_needed
             && !is_set(&change.source_fields, "disable_local_ca_jwt")
@@ -256,7 +267,7 @@ fn has_credential(config: &Fields, field: &str) -> bool {
     }
 }
 
-fn is_set(fields: &Fields, name: &str) -> bool {
+pub(super) fn is_set(fields: &Fields, name: &str) -> bool {
     fields.get(name).is_some_and(|value| !normalize::is_unset(value))
 }
 

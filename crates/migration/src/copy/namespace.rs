@@ -5,6 +5,7 @@ use super::{
     change::Applied,
     ledger::{Ledger, Record},
     login_blocks::LoginBlocks,
+    oidc,
     options::Choice,
     unsupported::Restriction,
 };
@@ -12,7 +13,7 @@ use crate::{
     accessors::AccessorMap,
     report::{Kind, Report, Status},
     server::{Server, full_path},
-    snapshot::{Gap, Namespace, Object, normalize, read_namespace},
+    snapshot::{Gap, Mount, Namespace, Object, normalize, read_namespace},
 };
 use conclave_client::ClientError;
 use futures::FutureExt;
@@ -141,8 +142,7 @@ impl<'a> NamespaceCopy<'a> {
         self.copy_ssh_mounts().await?;
         self.copy_pki_mounts().boxed_local().await?;
         // A deleted role goes first, because the source may have widened its policies since.
-        let is_role = |object: &Object| matches!(object, Object::Role { .. });
-        let (roles, others) = self.deleted_objects().into_iter().partition(is_role);
+        let (roles, others) = self.deleted_objects().into_iter().partition(gives_access);
         let mut remaining = self.prune(roles).await?;
         self.copy_policies().await?;
         // Connections name password policies.
@@ -151,12 +151,17 @@ impl<'a> NamespaceCopy<'a> {
         // An entity or a policy that was deleted at the source can make a role wider here, so it goes before the roles
         // are compared. One that still restricts a role can go only after that role's update.
         let others = self.prune(others).await?;
-        let (changes, planned_comparison) = self.plan_roles();
+        let (changes, mut planned_comparison) = self.plan_roles();
+        let mapped_mounts = self.plan_mapped_mounts(&mut planned_comparison);
         // An active role follows its policies immediately. A new one waits until there are secrets to read.
         let (new, active) = changes.into_iter().partition(|change| self.needs_staging(change));
+        let (new_mounts, active_mounts) = mapped_mounts.into_iter().partition(|mount| mount.is_new);
         self.copy_roles(active).await?;
+        self.copy_mapped_mounts(active_mounts).boxed_local().await?;
         self.copy_secrets().await?;
         self.copy_roles(new).await?;
+        self.copy_mapped_mounts(new_mounts).boxed_local().await?;
+        self.copy_oidc().boxed_local().await?;
         remaining.extend(self.prune(others.into_keys().collect()).await?);
         self.report_deleted(remaining).await?;
         let comparison = self.compare_permissions(planned_comparison);
@@ -212,6 +217,21 @@ impl<'a> NamespaceCopy<'a> {
                 continue;
             }
             let (kind, path) = match &gap {
+                // `copy_oidc` reports it.
+                Gap::Oidc(_) => continue,
+                Gap::Entries(mount) => {
+                    let directories = self
+                        .source
+                        .auth_mounts
+                        .get(mount)
+                        .and_then(Mount::mapping_directories);
+                    match directories {
+                        Some([groups, users]) => {
+                            (Kind::Mapping, format!("auth/{mount}/{{{groups},{users}}}"))
+                        }
+                        None => (Kind::Config, format!("auth/{mount}/config/*")),
+                    }
+                }
                 Gap::Everything => (Kind::Namespace, "*".to_owned()),
                 Gap::Namespaces => (Kind::Namespace, "sys/namespaces".to_owned()),
                 Gap::MountTable => (Kind::SecretsEngine, "sys/mounts".to_owned()),
@@ -319,11 +339,22 @@ impl<'a> NamespaceCopy<'a> {
             Object::Role { directory, .. } if directory == "users" => Kind::User,
             Object::Role { .. } => Kind::Role,
             Object::Quota(_) => Kind::Quota,
+            Object::AuthEntry { .. } if object.is_mapping() => Kind::Mapping,
+            Object::AuthEntry { .. } => Kind::Config,
+            Object::Oidc(route) => oidc::kind(route),
         }
     }
 
-    /// A role of one of the source's auth mounts.
+    /// A role of one of the source's auth mounts, or the configuration that stands for one.
     pub(super) fn role_object(&self, mount: &str, name: &str) -> Object {
+        if self
+            .source
+            .auth_mounts
+            .get(mount)
+            .is_some_and(Mount::has_mappings)
+        {
+            return Object::AuthConfig(mount.to_owned());
+        }
         let directory = self
             .source
             .auth_mounts
@@ -358,6 +389,18 @@ impl<'a> NamespaceCopy<'a> {
     pub(super) fn start_step(&self, verb: &str, path: &str, total: usize) {
         let step = format!("{verb} {}", full_path(&self.source.path, path));
         self.run.progress.start(step, total);
+    }
+}
+
+/// Whether an object lets someone log in or get a token.
+pub(super) fn gives_access(object: &Object) -> bool {
+    match object {
+        Object::Role { .. } => true,
+        Object::Oidc(route) => matches!(
+            oidc::kind(route),
+            Kind::OidcRole | Kind::OidcClient | Kind::OidcProvider
+        ),
+        _ => object.is_mapping(),
     }
 }
 

@@ -4,11 +4,15 @@
 //! definition is stored in the ledger first. Nothing is deleted after an incomplete listing, or if a role, an entity or a
 //! live token would gain a permission by it.
 
-use super::{fields, namespace::NamespaceCopy, options::Choice};
+use super::{
+    fields,
+    namespace::{NamespaceCopy, gives_access},
+    options::Choice,
+};
 use crate::{
     compare,
     report::{Status, api_command, quote},
-    snapshot::{Alias, Fields, Gap, Mount, Namespace, Object, to_fields},
+    snapshot::{AWS_CLIENT, AWS_IDENTITY, Alias, Fields, Gap, Mount, Namespace, Object, oidc, to_fields},
 };
 use conclave_client::ClientError;
 use conclave_types::credential::PLACEHOLDER_PASSWORD_HASH;
@@ -33,6 +37,8 @@ impl NamespaceCopy<'_> {
         let is_listed = |object: &&Object| match object {
             // A configuration is deleted with its mount, and every namespace has the other two.
             Object::KvConfig(_) | Object::AuthConfig(_) | Object::Quota(_) | Object::QuotaConfig => false,
+            Object::AuthEntry { route, .. } => ![AWS_CLIENT, AWS_IDENTITY].contains(&route.as_str()),
+            Object::Oidc(route) => !oidc::is_built_in(route),
             Object::AuthMount(path) => path != "token",
             Object::Policy(name) => name != "default",
             _ => true,
@@ -61,6 +67,8 @@ impl NamespaceCopy<'_> {
                 vec![Gap::Roles(mount.clone()), Gap::Role(mount, name)],
             ),
             Object::Quota(_) | Object::QuotaConfig => (None, vec![Gap::Quotas]),
+            Object::AuthEntry { mount, .. } => (Some(mount.clone()), vec![Gap::Entries(mount)]),
+            Object::Oidc(route) => (None, vec![Gap::Oidc(oidc::split(&route).0.to_owned())]),
         };
         let gaps = &self.source.gaps;
         let is_mount_hidden = gaps.contains(&Gap::MountTable)
@@ -91,6 +99,8 @@ impl NamespaceCopy<'_> {
                 (None, Object::Policy(_) | Object::Group(_) | Object::Entity(_)) => {
                     access_objects.push(object)
                 }
+                // A mapping can hold a denial.
+                (None, _) if object.is_mapping() => access_objects.push(object),
                 (None, Object::SecretMount(_) | Object::AuthMount(_)) => mounts.push(object),
                 (None, _) => simple.push(object),
             }
@@ -120,12 +130,12 @@ impl NamespaceCopy<'_> {
     /// Reports the objects that stay, and the secrets of the KV mounts among them.
     pub(super) async fn report_deleted(&mut self, remaining: Remaining) -> Result<(), ClientError> {
         for (object, reason) in remaining {
-            let (status, detail) = match &object {
-                Object::Role { .. } if !self.is_staged(&object) => (
+            let (status, detail) = match self.is_active(&object) {
+                true => (
                     Status::StillActive,
                     format!("it was deleted at the source; {reason}"),
                 ),
-                _ => (Status::DeletedAtSource, reason.to_owned()),
+                false => (Status::DeletedAtSource, reason.to_owned()),
             };
             let (kind, label) = (self.kind(&object), self.label(&object));
             self.report.record(kind, label, status, detail);
@@ -139,8 +149,25 @@ impl NamespaceCopy<'_> {
         Ok(())
     }
 
+    /// Whether one of Conclave's objects gives access now.
+    fn is_active(&self, object: &Object) -> bool {
+        match object {
+            Object::AuthMount(path) => {
+                let mount = self.destination.auth_mounts.get(path);
+                mount.is_some_and(|mount| mount.has_mappings() && mount.config.is_some())
+                    && !self.is_staged(&Object::AuthConfig(path.clone()))
+            }
+            _ => gives_access(object) && !self.is_staged(object),
+        }
+    }
+
     fn reason_to_stay(&self, object: &Object) -> Option<&'static str> {
-        let is_harmless = |gap: &Gap| matches!(gap, Gap::Namespaces | Gap::PasswordPolicies | Gap::Quotas);
+        let is_harmless = |gap: &Gap| {
+            matches!(
+                gap,
+                Gap::Namespaces | Gap::Oidc(_) | Gap::PasswordPolicies | Gap::Quotas
+            )
+        };
         let is_disabled = matches!(object, Object::Entity(id) if self.destination.entities[id].disabled);
         let is_created = self.record(object).is_some_and(|record| record.is_created);
         Some(match object {
@@ -153,6 +180,9 @@ impl NamespaceCopy<'_> {
             _ if is_disabled => WOULD_WIDEN,
             _ if !self.run.options.prunes => "--prune deletes it",
             _ if self.choice(object) == Some(Choice::Keep) => "--keep protects it",
+            Object::Oidc(route) if oidc::is_used(&self.destination, route) => {
+                "it is not pruned, because a role, client or provider in Conclave uses it"
+            }
             _ if !self.source.gaps.iter().all(is_harmless) => {
                 "it is not pruned, because the token may not read everything"
             }
@@ -163,7 +193,9 @@ impl NamespaceCopy<'_> {
     /// A policy can filter a listing, and an object can be created again during a long import.
     async fn is_readable_at_source(&self, object: &Object) -> Result<bool, ClientError> {
         let has_mount = match object {
-            Object::Role { mount, .. } => self.source.auth_mounts.contains_key(mount),
+            Object::Role { mount, .. } | Object::AuthEntry { mount, .. } => {
+                self.source.auth_mounts.contains_key(mount)
+            }
             _ => true,
         };
         if self.is_deleted || !has_mount {
@@ -180,7 +212,15 @@ impl NamespaceCopy<'_> {
             .record(object)
             .and_then(|record| record.source_accessor.as_deref());
         match (object, source_id) {
-            (Object::AuthMount(path), _) => Ok(self.destination.auth_mounts[path].roles.is_empty()),
+            (Object::AuthMount(path), _) => {
+                let mount = &self.destination.auth_mounts[path];
+                let is_imported = |route: &String| {
+                    let (mount, route) = (path.clone(), route.clone());
+                    self.record(&Object::AuthEntry { mount, route }).is_some()
+                };
+                let has_own_mappings = mount.has_mappings() && !mount.entries.keys().all(is_imported);
+                Ok(mount.roles.is_empty() && !has_own_mappings)
+            }
             (Object::SecretMount(path), Some(source_id)) => {
                 self.has_only_imported_secrets(path, source_id).await
             }
@@ -197,9 +237,12 @@ impl NamespaceCopy<'_> {
             body.insert("password_hash".to_owned(), PLACEHOLDER_PASSWORD_HASH.into());
         }
         let after = match object {
-            Object::Role { mount, .. } if !self.source.auth_mounts.contains_key(mount) => {
+            Object::Role { mount, .. } | Object::AuthEntry { mount, .. }
+                if !self.source.auth_mounts.contains_key(mount) =>
+            {
                 " once its mount exists"
             }
+            _ if destination_fields.contains_key(oidc::SECRET_DIGEST) => ", with client_secret=@FILE added",
             _ => "",
         };
         let detail = match object {

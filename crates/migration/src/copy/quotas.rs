@@ -66,7 +66,7 @@ impl NamespaceCopy<'_> {
             .source
             .auth_mounts
             .iter()
-            .filter(|(_, mount)| mount.role_directory().is_none());
+            .filter(|(path, mount)| !mount.is_supported_method() || self.is_left_out(path));
         engines.any(|mount| contains("", mount)) || methods.any(|mount| contains("auth/", mount))
     }
 }

@@ -4,11 +4,12 @@
 //! only if Conclave stored every field, because a field that it ignored may be a constraint.
 
 use super::{
+    aws_logins,
     change::{Applied, BATCH_OBJECTS, Change, Decision},
     namespace::NamespaceCopy,
 };
 use crate::{
-    compare::{self, PermissionComparison, Verdict},
+    compare::{self, Finding, PermissionComparison, Verdict},
     report::Status,
     server::full_path,
     snapshot::{Fields, Gap, Object, role_policies},
@@ -16,6 +17,7 @@ use crate::{
 use conclave_client::ClientError;
 use conclave_types::{credential::PLACEHOLDER_PASSWORD_HASH, name::matches_glob};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// An address that is reserved for documentation (RFC 5737).
 const STAGING_ADDRESS: &str = "192.0.2.0";
@@ -24,7 +26,12 @@ impl<'a> NamespaceCopy<'a> {
     /// Returns a change for each role, and the comparison on which the decisions are based.
     pub(super) fn plan_roles(&mut self) -> (Vec<Change<'a>>, PermissionComparison) {
         let mut changes = Vec::new();
-        for (path, mount) in &self.source.auth_mounts {
+        for (path, mount) in self
+            .source
+            .auth_mounts
+            .iter()
+            .filter(|(path, _)| !self.is_left_out(path))
+        {
             changes.extend(
                 mount
                     .roles
@@ -32,7 +39,7 @@ impl<'a> NamespaceCopy<'a> {
                     .map(|(name, role)| self.plan_role(path, name, role)),
             );
         }
-        let planned_comparison = self.compare_planned(&changes);
+        let planned_comparison = self.compare_planned(changes.iter());
         for change in &mut changes {
             let Object::Role { mount, name, .. } = &change.object else {
                 continue;
@@ -42,26 +49,30 @@ impl<'a> NamespaceCopy<'a> {
             if is_wider && change.object.get(&self.destination).is_some() && !self.is_staged(&change.object) {
                 change.notes.push("it stays active in Conclave".to_owned());
             }
-            if !change.decision.writes() {
-                continue;
+            if change.decision.writes()
+                && let Some((status, reason)) = self.permission_obstacle(finding)
+            {
+                change.decision = Decision::Held(status, reason);
             }
-            let is_unreadable = |gap: &Gap| matches!(gap, Gap::Policies | Gap::Policy(_));
-            change.decision = match finding.map(|finding| (finding.verdict, &finding.detail)) {
-                Some((verdict, _)) if verdict.is_safe() => continue,
-                Some((Verdict::Wider, detail)) => {
-                    Decision::Held(Status::Blocked, format!("it would allow more: {detail}"))
-                }
-                Some((_, detail)) if self.source.gaps.iter().any(is_unreadable) => {
-                    Decision::Held(Status::Unreadable, detail.clone())
-                }
-                Some((_, detail)) => Decision::Held(Status::Blocked, detail.clone()),
-                None => Decision::Held(
-                    Status::Blocked,
-                    "its permissions could not be compared".to_owned(),
-                ),
-            };
         }
         (changes, planned_comparison)
+    }
+
+    /// Why a role with this finding is not written.
+    pub(super) fn permission_obstacle(&self, finding: Option<&Finding>) -> Option<(Status, String)> {
+        let is_unreadable = |gap: &Gap| matches!(gap, Gap::Policies | Gap::Policy(_));
+        Some(match finding.map(|finding| (finding.verdict, &finding.detail)) {
+            Some((verdict, _)) if verdict.is_safe() => return None,
+            Some((Verdict::Wider, detail)) => (Status::Blocked, format!("it would allow more: {detail}")),
+            Some((_, detail)) if self.source.gaps.iter().any(is_unreadable) => {
+                (Status::Unreadable, detail.clone())
+            }
+            Some((_, detail)) => (Status::Blocked, detail.clone()),
+            None => (
+                Status::Blocked,
+                "its permissions could not be compared".to_owned(),
+            ),
+        })
     }
 
     pub(super) async fn copy_roles(&mut self, mut changes: Vec<Change<'a>>) -> Result<(), ClientError> {
@@ -80,6 +91,10 @@ impl<'a> NamespaceCopy<'a> {
         let is_unfinished =
             self.is_staged(&object) && self.record(&object).is_some_and(|record| record.is_created);
         let mut change = self.plan(object, role.clone(), is_unfinished);
+        if self.source.auth_mounts[mount].engine == "aws" {
+            let destination_role = change.object.get(&self.destination);
+            aws_logins::adjust_role(&mut change, destination_role.as_ref());
+        }
         let mut policies = role_policies(role);
         let globs = role.get("allowed_policies_glob").and_then(Value::as_array);
         for glob in globs.into_iter().flatten().filter_map(Value::as_str) {
@@ -105,10 +120,13 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     /// Compares the permissions as they would be after these changes.
-    fn compare_planned(&mut self, changes: &[Change<'a>]) -> PermissionComparison {
+    pub(super) fn compare_planned<'c>(
+        &mut self,
+        changes: impl Iterator<Item = &'c Change<'c>>,
+    ) -> PermissionComparison {
         self.start_step("comparing", "permissions", 0);
         let mut previous_fields = Vec::new();
-        for change in changes.iter().filter(|change| change.decision.writes()) {
+        for change in changes.filter(|change| change.decision.writes()) {
             previous_fields.push((&change.object, change.object.get(&self.destination)));
             change
                 .object
@@ -187,15 +205,16 @@ impl<'a> NamespaceCopy<'a> {
         Ok(())
     }
 
-    fn finish_role(&mut self, mut outcome: Applied) {
+    pub(super) fn finish_role(&mut self, mut outcome: Applied) {
         if self.is_staged(&outcome.object) {
             outcome.detail += &staged_note();
+            outcome.detail = outcome.detail.trim_start_matches("; ").to_owned();
         }
         self.finish(outcome);
     }
 
     pub(super) fn needs_staging(&self, change: &Change<'a>) -> bool {
-        change.decision == Decision::Create
+        matches!(change.decision, Decision::Create | Decision::Replace)
             || change.decision == Decision::Update && self.is_staged(&change.object)
     }
 
@@ -219,8 +238,8 @@ pub(super) fn staged_note() -> String {
 pub(super) fn staged_fields(role: &Fields) -> Fields {
     let mut fields = role.clone();
     fields.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
-    // AppRole checks only this list at a login.
-    if fields.contains_key("role_id") {
+    // AppRole checks only this list at a login. An AWS role has a `role_id` too.
+    if fields.contains_key("role_id") && !fields.contains_key("auth_type") {
         fields.insert(
             "secret_id_bound_cidrs".to_owned(),
             json!([format!("{STAGING_ADDRESS}/32")]),
@@ -229,7 +248,7 @@ pub(super) fn staged_fields(role: &Fields) -> Fields {
     fields
 }
 
-fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
+pub(super) fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
     let mut extra = Fields::new();
     let is_user = matches!(&change.object, Object::Role { directory, .. } if directory == "users");
     if is_user && change.decision == Decision::Create {
@@ -240,7 +259,7 @@ fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
         source_fields: staged_fields(&change.source_fields),
         decision: change.decision.clone(),
         extra,
-        credential: None,
+        credentials: BTreeMap::new(),
         notes: Vec::new(),
         logins_digest: None,
     }

@@ -12,13 +12,11 @@ use serde::Deserialize;
 
 const MFA_ENFORCEMENTS: &str = "identity/mfa/login-enforcement";
 /// Where the objects of each feature are listed, its name, and whether it restricts access.
-const FEATURES: [(&str, &str, bool); 7] = [
+const FEATURES: [(&str, &str, bool); 5] = [
     (MFA_ENFORCEMENTS, "login MFA", true),
     ("sys/policies/egp", "Sentinel policies", true),
     ("sys/policies/rgp", "Sentinel policies", true),
     ("identity/mfa/method", "MFA methods", false),
-    ("identity/oidc/role", "identity tokens", false),
-    ("identity/oidc/client", "an OIDC provider", false),
     ("sys/quotas/lease-count", "lease count quotas", false),
 ];
 

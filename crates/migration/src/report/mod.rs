@@ -152,10 +152,13 @@ impl Report {
             let Some(mount) = source.auth_mounts.get(&mount_path) else {
                 continue;
             };
-            let directory = mount.role_directory().unwrap_or("role");
+            let route = match mount.role_directory() {
+                Some(directory) => format!("{directory}/{name}"),
+                None => name,
+            };
             self.permissions.push(PermissionRow {
                 kind: Kind::of_role(mount),
-                path: full_path(&source.path, &format!("auth/{mount_path}/{directory}/{name}")),
+                path: full_path(&source.path, &format!("auth/{mount_path}/{route}")),
                 finding,
             });
         }

@@ -44,6 +44,18 @@ pub enum Kind {
     /// A role of a database or AWS mount that creates credentials.
     DynamicRole,
     StaticRole,
+    /// The policies of a user or a group at an LDAP or GitHub mount.
+    Mapping,
+    /// The settings of a key below `identity/oidc/key`.
+    OidcKey,
+    /// The private part of such a key.
+    SigningKey,
+    /// A role that issues identity tokens.
+    OidcRole,
+    OidcScope,
+    OidcAssignment,
+    OidcClient,
+    OidcProvider,
 }
 
 /// What happened to an object, or would happen after a dry run.
@@ -131,6 +143,14 @@ impl Kind {
             Self::Connection => ("connection", "connections"),
             Self::DynamicRole => ("dynamic role", "dynamic roles"),
             Self::StaticRole => ("static role", "static roles"),
+            Self::Mapping => ("mapping", "mappings"),
+            Self::OidcKey => ("OIDC key", "OIDC keys"),
+            Self::SigningKey => ("signing key", "signing keys"),
+            Self::OidcRole => ("identity token role", "identity token roles"),
+            Self::OidcScope => ("OIDC scope", "OIDC scopes"),
+            Self::OidcAssignment => ("OIDC assignment", "OIDC assignments"),
+            Self::OidcClient => ("OIDC client", "OIDC clients"),
+            Self::OidcProvider => ("OIDC provider", "OIDC providers"),
             Self::Other => ("other object", "other objects"),
         };
         if count == 1 { singular } else { many }

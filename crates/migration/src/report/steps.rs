@@ -5,7 +5,7 @@ use crate::{
     snapshot::{Fields, normalize::is_unset},
 };
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A credential of an auth mount that the destination lacks.
 #[derive(Clone, Copy)]
@@ -20,6 +20,8 @@ pub enum MissingCredential<'a> {
     ReviewerJwt(&'a Fields),
     /// A token of the token role with this name.
     Token(&'a str),
+    /// The `bindpass` of an LDAP mount, with the `token_bound_cidrs` that activate the mount.
+    BindPassword(&'a Value),
 }
 
 /// One command for the operator.
@@ -75,6 +77,12 @@ impl ManualStep {
             MissingCredential::Token(role) => {
                 let request = write(format!("auth/token/create/{role}"), None);
                 (format!("auth/token/roles/{role}"), "token", request)
+            }
+            MissingCredential::BindPassword(networks) => {
+                let path = format!("auth/{mount}/config");
+                let mut request = write(path.clone(), Some("bindpass"));
+                request.body = Some(json!({ "token_bound_cidrs": networks }).to_string());
+                (path, "bindpass", request)
             }
             MissingCredential::OidcClientSecret(config) => configure(config, "oidc_client_secret"),
             MissingCredential::ReviewerJwt(config) => configure(config, "token_reviewer_jwt"),
@@ -154,7 +162,6 @@ pub(crate) fn quote(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn commands_name_the_namespace_and_quote_what_a_shell_interprets() {

@@ -24,7 +24,7 @@ pub(super) fn find(source: &Namespace) -> Vec<UnsupportedMount> {
     let methods = source
         .auth_mounts
         .iter()
-        .filter(|(_, mount)| mount.role_directory().is_none());
+        .filter(|(_, mount)| !mount.is_supported_method());
     let methods = methods.map(|(path, mount)| (Kind::AuthMount, format!("auth/{path}"), mount));
 
     let policies = source.policies.iter().map(|(name, text)| {

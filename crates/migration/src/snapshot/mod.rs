@@ -7,10 +7,11 @@
 mod entity_lookup;
 pub mod normalize;
 mod object;
+pub(crate) mod oidc;
 mod read;
 
 pub use object::{MOUNT_FLAGS, Object, to_fields};
-pub use read::{read_namespace, role_policies};
+pub use read::{mapping_policies, read_namespace, role_policies};
 
 pub(crate) use read::{ACL_POLICIES, Reader};
 
@@ -51,6 +52,8 @@ pub struct Namespace {
     pub quotas: BTreeMap<String, Fields>,
     /// `sys/quotas/config`, which only the root namespace has.
     pub quota_config: Option<Fields>,
+    /// The objects below `identity/oidc/` by route, such as `config` or `client/grafana`.
+    pub oidc: BTreeMap<String, Fields>,
     /// What the token may not read or list. Anything that a gap covers may exist although it is missing above.
     pub gaps: BTreeSet<Gap>,
 }
@@ -71,7 +74,15 @@ pub struct Mount {
     pub roles: BTreeMap<String, Fields>,
     /// The CRLs of a cert mount by name.
     pub crls: BTreeMap<String, Fields>,
+    /// The mappings of an LDAP or GitHub mount, or the configuration of an AWS mount, by route, such as `groups/admins`.
+    pub entries: BTreeMap<String, Fields>,
 }
+
+/// The routes of an AWS auth mount's configuration.
+pub(crate) const AWS_CLIENT: &str = "config/client";
+pub(crate) const AWS_IDENTITY: &str = "config/identity";
+/// An LDAP or GitHub mount has no roles. In a comparison of permissions, its configuration is a role of this name.
+pub(crate) const CONFIG_ROLE: &str = "config";
 
 /// An identity entity.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Deserialize, Serialize)]
@@ -153,6 +164,10 @@ pub enum Gap {
     Role(String, String),
     /// The list of CRLs of the cert mount at this path below `auth/`, or at least one of them.
     Crls(String),
+    /// A list of [`Mount::entries`] of the auth mount at this path below `auth/`, or at least one of them.
+    Entries(String),
+    /// `config` or a directory below `identity/oidc/`, or at least one of its objects.
+    Oidc(String),
     /// The list of password policies, or at least one of them.
     PasswordPolicies,
     /// The list of quotas, at least one of them, or their configuration.
@@ -160,10 +175,11 @@ pub enum Gap {
 }
 
 impl Mount {
-    /// The path segment of its roles: `role`, `roles`, `users` or `certs`. `None` if Conclave lacks this auth method.
+    /// The path segment of its roles: `role`, `roles`, `users` or `certs`. `None` if it has no roles, or Conclave lacks
+    /// this auth method.
     pub fn role_directory(&self) -> Option<&'static str> {
         match self.engine.as_str() {
-            "approle" | "jwt" | "oidc" | "kubernetes" => Some("role"),
+            "approle" | "aws" | "jwt" | "oidc" | "kubernetes" => Some("role"),
             "token" => Some("roles"),
             "userpass" => Some("users"),
             "cert" => Some("certs"),
@@ -171,9 +187,33 @@ impl Mount {
         }
     }
 
+    /// The directories of its group mappings and its user mappings, if it is an LDAP or GitHub mount.
+    pub fn mapping_directories(&self) -> Option<[&'static str; 2]> {
+        match self.engine.as_str() {
+            "ldap" => Some(["groups", "users"]),
+            "github" => Some(["map/teams", "map/users"]),
+            _ => None,
+        }
+    }
+
+    /// Whether it is an auth mount whose configuration and mappings, and no role, give a login its policies.
+    pub fn has_mappings(&self) -> bool {
+        self.mapping_directories().is_some()
+    }
+
+    /// Whether it is an auth method that Conclave has.
+    pub fn is_supported_method(&self) -> bool {
+        self.role_directory().is_some() || self.has_mappings()
+    }
+
+    /// Whether it is an auth method that older nodes do not have.
+    pub fn is_recent_method(&self) -> bool {
+        self.has_mappings() || self.engine == "aws"
+    }
+
     /// Whether it is an auth mount with a `config` path.
     pub fn has_auth_config(&self) -> bool {
-        matches!(self.engine.as_str(), "cert" | "jwt" | "kubernetes" | "oidc")
+        self.has_mappings() || matches!(self.engine.as_str(), "cert" | "jwt" | "kubernetes" | "oidc")
     }
 
     /// Whether it is a KV mount of either version.

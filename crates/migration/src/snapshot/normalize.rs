@@ -3,6 +3,7 @@
 use super::{
     Entity, Fields, Group,
     object::{MOUNT_FLAGS, Object, from_fields, to_fields},
+    oidc,
 };
 use conclave_client::ClientError;
 use conclave_vault_policy::Policy;
@@ -19,7 +20,7 @@ pub(super) const ALLOWS_SLASHES: &str = "allow_slashes_in_identity_templates";
 pub(super) const ALLOWS_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
 /// Settings that a mount table omits when they are empty.
-const OPTIONAL_MOUNT_SETTINGS: [&str; 8] = [
+const OPTIONAL_MOUNT_SETTINGS: [&str; 7] = [
     "allowed_response_headers",
     "audit_non_hmac_request_keys",
     "audit_non_hmac_response_keys",
@@ -27,8 +28,17 @@ const OPTIONAL_MOUNT_SETTINGS: [&str; 8] = [
     "listing_visibility",
     "passthrough_request_headers",
     "trim_request_trailing_slashes",
-    "user_lockout_config",
 ];
+
+/// The setting of an auth mount that holds [`LOCKOUT_NUMBERS`] and [`LOCKOUT_DISABLE`].
+pub(crate) const LOCKOUT: &str = "user_lockout_config";
+/// The name of each number in a request, and in a mount table.
+pub(crate) const LOCKOUT_NUMBERS: [(&str, &str); 3] = [
+    ("lockout_counter_reset", "user_lockout_counter_reset_duration"),
+    ("lockout_duration", "user_lockout_duration"),
+    ("lockout_threshold", "user_lockout_threshold"),
+];
+pub(crate) const LOCKOUT_DISABLE: &str = "lockout_disable";
 
 /// The deprecated fields of roles, and their current names.
 const DEPRECATED_ROLE_FIELDS: [(&str, &str); 8] = [
@@ -61,6 +71,11 @@ pub fn mount(entry: &Value, is_auth: bool) -> Fields {
         "max_lease_ttl": ttl_s("max_lease_ttl"),
     }));
     fields.extend(OPTIONAL_MOUNT_SETTINGS.map(|name| (name.to_owned(), config[name].clone())));
+    // Terraform clears a list by sending one empty name, which Vault stores.
+    for names in fields.values_mut().filter_map(Value::as_array_mut) {
+        names.retain(|name| name != "");
+    }
+    fields.insert(LOCKOUT.to_owned(), lockout(&config[LOCKOUT]));
     fields.extend(MOUNT_FLAGS.map(|name| (name.to_owned(), entry[name].clone())));
     if engine == "kv" {
         let mut options = entry["options"].as_object().cloned().unwrap_or_default();
@@ -79,6 +94,29 @@ pub fn mount(entry: &Value, is_auth: bool) -> Fields {
         fields.insert("token_type".to_owned(), token_type.into());
     }
     fields
+}
+
+/// The lockout settings that have a value, as a request has them. `null` if none has.
+fn lockout(config: &Value) -> Value {
+    let mut settings = Fields::new();
+    for (name, table_name) in LOCKOUT_NUMBERS {
+        if let Some(number) = config[table_name].as_u64().filter(|number| *number > 0) {
+            settings.insert(name.to_owned(), number.to_string().into());
+        }
+    }
+    if config["user_lockout_disable"] == true {
+        settings.insert(LOCKOUT_DISABLE.to_owned(), true.into());
+    }
+    json!((!settings.is_empty()).then_some(settings))
+}
+
+/// Whether these are the defaults that an LDAP mount returns until it is configured.
+pub(super) fn is_unconfigured_ldap(config: &Fields) -> bool {
+    let has_default_url = config
+        .get("url")
+        .is_none_or(|url| is_unset(url) || url == "ldap://127.0.0.1");
+    let is_missing = |name: &str| config.get(name).is_none_or(is_unset);
+    has_default_url && ["binddn", "upndomain", "userdn"].into_iter().all(is_missing)
 }
 
 /// The fields of any object but a mount.
@@ -110,14 +148,7 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
             // A token role omits these when they are not set.
             fields.entry("token_bound_cidrs").or_insert(Value::Null);
             fields.entry("token_num_uses").or_insert(Value::Null);
-            for (old_name, current) in DEPRECATED_ROLE_FIELDS {
-                if let Some(value) = fields.remove(old_name)
-                    && fields.get(current).is_none_or(is_unset)
-                    && !is_unset(&value)
-                {
-                    fields.insert(current.to_owned(), value);
-                }
-            }
+            rename_deprecated_fields(&mut fields);
         }
         Object::Crl { .. } => {
             let serials = fields.get("serials").and_then(Value::as_object);
@@ -125,11 +156,31 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
             let is_fetched = fields.get("cdp").is_some_and(|point| !is_unset(&point["url"]));
             fields = to_fields(&json!({"serials": serials, "is_fetched": is_fetched}));
         }
-        Object::AuthConfig(_) => drop(fields.remove("status")),
+        Object::AuthConfig(_) => {
+            fields.remove("status");
+            rename_deprecated_fields(&mut fields);
+        }
+        // Vault stores every field of the request that wrote a GitHub mapping, and uses only this one.
+        Object::AuthEntry { route, .. } if route.starts_with("map/") => {
+            let policies = fields.get("value").and_then(Value::as_str).unwrap_or_default();
+            fields = to_fields(&json!({ "value": policies }));
+        }
+        Object::Oidc(route) => oidc::normalize(route, &mut fields),
         Object::Quota(_) => fields.retain(|name, _| name != "name" && name != "type"),
         _ => {}
     }
     Ok(fields)
+}
+
+fn rename_deprecated_fields(fields: &mut Fields) {
+    for (old_name, current) in DEPRECATED_ROLE_FIELDS {
+        if let Some(value) = fields.remove(old_name)
+            && fields.get(current).is_none_or(is_unset)
+            && !is_unset(&value)
+        {
+            fields.insert(current.to_owned(), value);
+        }
+    }
 }
 
 fn policy(fields: &Fields) -> Fields {

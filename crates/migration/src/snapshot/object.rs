@@ -39,9 +39,21 @@ pub enum Object {
     },
     Quota(String),
     QuotaConfig,
+    /// One of [`Mount::entries`].
+    AuthEntry {
+        mount: String,
+        route: String,
+    },
+    /// By its route below `identity/oidc/`.
+    Oidc(String),
 }
 
 impl Object {
+    /// Whether it maps a user or a group of an LDAP or GitHub mount to policies.
+    pub fn is_mapping(&self) -> bool {
+        matches!(self, Self::AuthEntry { route, .. } if !route.starts_with("config/"))
+    }
+
     /// Its API path in the namespace, not percent-encoded.
     pub fn path(&self) -> String {
         match self {
@@ -62,6 +74,8 @@ impl Object {
             } => format!("auth/{mount}/{directory}/{name}"),
             Self::Quota(name) => format!("sys/quotas/rate-limit/{name}"),
             Self::QuotaConfig => "sys/quotas/config".to_owned(),
+            Self::AuthEntry { mount, route } => format!("auth/{mount}/{route}"),
+            Self::Oidc(route) => format!("identity/oidc/{route}"),
         }
     }
 
@@ -111,17 +125,29 @@ impl Object {
         path: &str,
         namespace: &Namespace,
     ) -> Result<Option<Fields>, ClientError> {
-        let mut fields = match server.read::<Fields>(path).await {
+        let response = match self.is_mapping() {
+            // Vault returns 200 without data for a missing GitHub mapping.
+            true => server.read::<Option<Fields>>(path).await.map(Option::flatten),
+            false => server.read::<Fields>(path).await,
+        };
+        let mut fields = match response {
             Ok(Some(fields)) => fields,
             // Vault reports this with 400 instead of 404.
             Err(ClientError::Invalid(reason)) if reason.contains("no such CRL") => return Ok(None),
             other => return other,
         };
+        let has_type = |path: &str, engine: &str| {
+            let mount = namespace.auth_mounts.get(path);
+            mount.is_some_and(|mount| mount.engine == engine)
+        };
+        if let Self::AuthConfig(mount) = self
+            && has_type(mount, "ldap")
+            && normalize::is_unconfigured_ldap(&fields)
+        {
+            return Ok(None);
+        }
         if let Self::Role { mount, .. } = self
-            && namespace
-                .auth_mounts
-                .get(mount)
-                .is_some_and(|mount| mount.engine == "approle")
+            && has_type(mount, "approle")
         {
             fields.extend(
                 server
@@ -171,6 +197,8 @@ impl Object {
             }
             Self::Quota(name) => namespace.quotas.get(name).cloned(),
             Self::QuotaConfig => namespace.quota_config.clone(),
+            Self::AuthEntry { mount, route } => namespace.auth_mounts.get(mount)?.entries.get(route).cloned(),
+            Self::Oidc(route) => namespace.oidc.get(route).cloned(),
         }
     }
 
@@ -192,14 +220,16 @@ impl Object {
                     mount.config = fields;
                 }
             }
-            Self::AuthConfig(mount) | Self::Crl { mount, .. } | Self::Role { mount, .. } => {
-                match (self, namespace.auth_mounts.get_mut(mount)) {
-                    (_, None) => {}
-                    (Self::Crl { name, .. }, Some(mount)) => put(&mut mount.crls, name, fields),
-                    (Self::Role { name, .. }, Some(mount)) => put(&mut mount.roles, name, fields),
-                    (_, Some(mount)) => mount.config = fields,
-                }
-            }
+            Self::AuthConfig(mount)
+            | Self::Crl { mount, .. }
+            | Self::Role { mount, .. }
+            | Self::AuthEntry { mount, .. } => match (self, namespace.auth_mounts.get_mut(mount)) {
+                (_, None) => {}
+                (Self::Crl { name, .. }, Some(mount)) => put(&mut mount.crls, name, fields),
+                (Self::Role { name, .. }, Some(mount)) => put(&mut mount.roles, name, fields),
+                (Self::AuthEntry { route, .. }, Some(mount)) => put(&mut mount.entries, route, fields),
+                (_, Some(mount)) => mount.config = fields,
+            },
             Self::Policy(name) => {
                 let options = fields.as_ref().map(|fields| TemplateOptions {
                     slashes: fields.get(ALLOWS_SLASHES) == Some(&Value::Bool(true)),
@@ -225,6 +255,7 @@ impl Object {
             ),
             Self::Quota(name) => put(&mut namespace.quotas, name, fields),
             Self::QuotaConfig => namespace.quota_config = fields,
+            Self::Oidc(route) => put(&mut namespace.oidc, route, fields),
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Reads the configuration of a namespace, as far as the token may.
 
 use super::{
-    Fields, Gap, Namespace,
+    AWS_CLIENT, AWS_IDENTITY, Fields, Gap, Mount, Namespace,
     object::{Object, encode},
+    oidc,
 };
 use crate::{
     progress::Progress,
@@ -31,6 +32,7 @@ pub async fn read_namespace(
     reader
         .read_directory("identity/group/id", Object::Group, Gap::Groups)
         .await?;
+    reader.read_oidc().await?;
     reader.read_policies().await?;
     reader
         .read_directory(
@@ -157,9 +159,6 @@ impl<'a> Reader<'a> {
             }
         }
         for (path, mount) in self.namespace.auth_mounts.clone() {
-            let Some(directory) = mount.role_directory() else {
-                continue;
-            };
             let prefix = format!("auth/{path}");
             if mount.has_auth_config() {
                 let gap = |_: &Object| Gap::Config(prefix.clone());
@@ -174,10 +173,46 @@ impl<'a> Reader<'a> {
                 self.read_directory(&format!("{prefix}/crls"), crl, Gap::Crls(path.clone()))
                     .await?;
             }
-            let names = self
-                .list(&format!("{prefix}/{directory}"), Gap::Roles(path.clone()))
+            self.read_entries(&path, &mount).await?;
+            if let Some(directory) = mount.role_directory() {
+                let names = self
+                    .list(&format!("{prefix}/{directory}"), Gap::Roles(path.clone()))
+                    .await?;
+                self.read_roles(&path, directory, &names).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_entries(&mut self, path: &str, mount: &Mount) -> Result<(), ClientError> {
+        let (prefix, gap) = (format!("auth/{path}"), Gap::Entries(path.to_owned()));
+        let entry = |route: String| Object::AuthEntry {
+            mount: path.to_owned(),
+            route,
+        };
+        let mut directories = Vec::from_iter(mount.mapping_directories().into_iter().flatten());
+        if mount.engine == "aws" {
+            let configs = [AWS_CLIENT, AWS_IDENTITY].map(|route| entry(route.to_owned()));
+            self.read(&prefix, configs.into(), |_| gap.clone()).await?;
+            directories.push("config/sts");
+        }
+        for directory in directories {
+            let object = |name: String| entry(format!("{directory}/{name}"));
+            self.read_directory(&format!("{prefix}/{directory}"), object, gap.clone())
                 .await?;
-            self.read_roles(&path, directory, &names).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_oidc(&mut self) -> Result<(), ClientError> {
+        let config = vec![Object::Oidc(oidc::CONFIG.to_owned())];
+        self.read("identity/oidc", config, |_| Gap::Oidc(oidc::CONFIG.to_owned()))
+            .await?;
+        for directory in oidc::DIRECTORIES {
+            let object = |name: String| Object::Oidc(format!("{directory}/{name}"));
+            let gap = Gap::Oidc(directory.to_owned());
+            self.read_directory(&format!("identity/oidc/{directory}"), object, gap)
+                .await?;
         }
         Ok(())
     }
@@ -265,16 +300,33 @@ impl<'a> Reader<'a> {
 const BATCH_OBJECTS: usize = 1_000;
 
 impl Namespace {
-    /// The names of the policies that roles, entities and groups have, and `default`.
+    /// The names of the policies that roles, mappings, entities and groups have, and `default`.
     pub fn named_policies(&self) -> BTreeSet<String> {
         let roles = self.auth_mounts.values().flat_map(|mount| mount.roles.values());
         let entity_policies = self.entities.values().flat_map(|entity| &entity.policies);
         let group_policies = self.groups.values().flat_map(|group| &group.policies);
         let mut names: BTreeSet<String> = roles.flat_map(role_policies).collect();
+        for mount in self.auth_mounts.values().filter(|mount| mount.has_mappings()) {
+            names.extend(mount.config.iter().flat_map(role_policies));
+            names.extend(mount.entries.values().flat_map(mapping_policies));
+        }
         names.extend(entity_policies.chain(group_policies).cloned());
         names.insert("default".to_owned());
         names
     }
+}
+
+/// The policies of an LDAP mapping, which has a list, or of a GitHub mapping, which has one comma-separated text.
+pub fn mapping_policies(mapping: &Fields) -> BTreeSet<String> {
+    let list = mapping
+        .get("policies")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let text = mapping.get("value").and_then(Value::as_str).unwrap_or_default();
+    let names = list.filter_map(Value::as_str).chain(text.split(','));
+    let names = names.map(|name| name.trim().to_lowercase());
+    names.filter(|name| !name.is_empty()).collect()
 }
 
 /// The policies that a role gives, or that a token role allows.

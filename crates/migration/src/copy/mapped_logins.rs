@@ -1,0 +1,227 @@
+//! Copies LDAP and GitHub mounts, whose configuration and mappings together act as one role.
+//!
+//! Anyone in the directory or organization can log in once the mount is configured, and a mapping can hold a denial. So a new
+//! configuration is staged as a role is, and activated only after all its mappings.
+
+use super::{
+    change::{Change, Decision},
+    mounts::is_set,
+    namespace::NamespaceCopy,
+    roles::{staged_copy, staged_fields},
+    service_account::remove_rotation,
+};
+use crate::{
+    compare::PermissionComparison,
+    report::{MissingCredential, Status},
+    snapshot::{CONFIG_ROLE, Fields, Gap, Object, mapping_policies, role_policies},
+};
+use conclave_client::ClientError;
+use serde_json::{Value, json};
+
+/// The plan for one mount.
+pub(super) struct MappedMount<'a> {
+    path: String,
+    /// `None` if the source has none, or the token may not read it.
+    config: Option<Change<'a>>,
+    mappings: Vec<Change<'a>>,
+    /// Whether no one can log in at the mount yet.
+    pub(super) is_new: bool,
+    /// Whether the report lists the command that supplies `bindpass`, which also activates the mount.
+    asks_for_password: bool,
+}
+
+impl<'a> NamespaceCopy<'a> {
+    /// Whether the mount's configuration will be the source's, or one that the operator has accepted.
+    pub(super) fn may_copy_mapped_config(&mut self, path: &str) -> bool {
+        let object = Object::AuthConfig(path.to_owned());
+        match self.plan_mapped_config(path) {
+            Some((change, _)) => !matches!(change.decision, Decision::Held(Status::Conflict, _)),
+            None => {
+                self.report_own_config(object.clone());
+                !self.failed_objects.contains_key(&object)
+            }
+        }
+    }
+
+    /// Plans all mounts, and adds their findings to `planned_comparison`.
+    pub(super) fn plan_mapped_mounts(
+        &mut self,
+        planned_comparison: &mut PermissionComparison,
+    ) -> Vec<MappedMount<'a>> {
+        let mounts = self.source.auth_mounts.iter();
+        let mounts = mounts.filter(|(path, mount)| mount.has_mappings() && !self.is_left_out(path));
+        let mut mounts: Vec<MappedMount<'a>> = mounts.map(|(path, _)| self.plan_mapped_mount(path)).collect();
+        if mounts.is_empty() {
+            return mounts;
+        }
+        let changes = mounts
+            .iter()
+            .flat_map(|mount| mount.config.iter().chain(&mount.mappings));
+        let mut comparison = self.compare_planned(changes);
+        for mount in mounts.iter_mut().filter(|mount| mount.config.is_some()) {
+            let key = (mount.path.clone(), CONFIG_ROLE.to_owned());
+            let finding = comparison.roles.remove(&key);
+            if let Some((status, reason)) = self.permission_obstacle(finding.as_ref()) {
+                mount.hold_writes(status, &reason);
+            }
+            planned_comparison
+                .roles
+                .extend(finding.map(|finding| (key, finding)));
+        }
+        mounts
+    }
+
+    fn plan_mapped_mount(&self, path: &str) -> MappedMount<'a> {
+        let config_object = Object::AuthConfig(path.to_owned());
+        let (config, lacks_password) = self.plan_mapped_config(path).unzip();
+        let mut mount = MappedMount {
+            path: path.to_owned(),
+            config,
+            mappings: Vec::new(),
+            is_new: config_object.get(&self.destination).is_none() || self.is_staged(&config_object),
+            asks_for_password: lacks_password == Some(true),
+        };
+        let mut obstacle = self.login_blocks.of_role(path, CONFIG_ROLE, &Fields::new());
+        if self.source.gaps.contains(&Gap::Entries(path.to_owned())) {
+            let reason = "the source token may not read all of the mount's mappings";
+            obstacle = Some((Status::Unreadable, reason.to_owned()));
+        }
+        let source = &self.source.auth_mounts[path];
+        let mut policies = source.config.as_ref().map(role_policies).unwrap_or_default();
+        for (route, mapping) in &source.entries {
+            let object = Object::AuthEntry {
+                mount: path.to_owned(),
+                route: route.clone(),
+            };
+            let change = self.plan(object, mapping.clone(), false);
+            if change.decision != Decision::Kept {
+                policies.extend(mapping_policies(mapping));
+            }
+            mount.mappings.push(change);
+        }
+        if let Some((status, reason)) = obstacle.or_else(|| self.policy_obstacle(&policies)) {
+            mount.hold_writes(status, &reason);
+            if let Some(config) = mount
+                .config
+                .as_mut()
+                .filter(|config| config.decision == Decision::Unchanged)
+            {
+                config.decision = Decision::Held(status, reason);
+                config.notes.push("Conclave's was left as it is".to_owned());
+            }
+        } else if let Some(Decision::Held(..)) = mount.config.as_ref().map(|config| &config.decision) {
+            mount.hold_writes(
+                Status::Blocked,
+                &format!("it depends on {}", self.label(&config_object)),
+            );
+        }
+        mount
+    }
+
+    /// Also returns whether Conclave will lack `bindpass`.
+    fn plan_mapped_config(&self, path: &str) -> Option<(Change<'a>, bool)> {
+        let object = Object::AuthConfig(path.to_owned());
+        let mut fields = object.get(&self.source)?;
+        // The run that staged it was killed before it recorded that.
+        let is_unfinished = self.is_staged(&object)
+            && self
+                .record(&object)
+                .is_some_and(|record| record.is_created && record.digest.is_none());
+        if self.source.auth_mounts[path].engine != "ldap" {
+            return Some((self.plan(object, fields, is_unfinished), false));
+        }
+        let mut notes = Vec::from_iter(remove_rotation(&mut fields));
+        if fields.insert("deny_null_bind".to_owned(), true.into()) == Some(Value::Bool(false)) {
+            notes.push(
+                "deny_null_bind is now true, because Conclave always rejects an empty password".to_owned(),
+            );
+        }
+        let mut account = self.plan_account(&object, &mut fields, "binddn", "bindpass");
+        self.plan_client_certificate(&object, &mut account);
+        let lacks_password = account.lacks_secret;
+        let mut change = self.plan(object.clone(), fields.clone(), is_unfinished);
+        // Without it, users would bind directly: past `userfilter`, and with aliases that name no imported entity.
+        if lacks_password && (change.decision != Decision::Unchanged || self.is_staged(&object)) {
+            change = self.plan(object, staged_fields(&fields), is_unfinished);
+            notes.push("it has no bindpass yet".to_owned());
+        }
+        account.add_to(&mut change);
+        change.notes.extend(notes);
+        Some((change, lacks_password))
+    }
+
+    pub(super) async fn copy_mapped_mounts(
+        &mut self,
+        mounts: Vec<MappedMount<'a>>,
+    ) -> Result<(), ClientError> {
+        for mount in mounts {
+            self.start_step("copying", &format!("auth/{}", mount.path), mount.mappings.len());
+            self.copy_mapped_mount(mount).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy_mapped_mount(&mut self, mut mount: MappedMount<'a>) -> Result<(), ClientError> {
+        let Some(mut config) = mount.config.take() else {
+            return self.apply_and_report(mount.mappings).await;
+        };
+        let object = config.object.clone();
+        let is_created = config.decision == Decision::Create;
+        // The names of mappings are stored in the case that the configuration asks for.
+        let is_case_sensitive = |config: &Fields| is_set(config, "case_sensitive_names");
+        let changes_case = is_case_sensitive(&config.source_fields)
+            != object
+                .get(&self.destination)
+                .as_ref()
+                .is_some_and(is_case_sensitive);
+        if config.decision.writes() && (mount.is_new || changes_case) {
+            let outcome = self.apply(&[staged_copy(&config)]).await?.remove(0);
+            if !matches!(outcome.status, Status::Created | Status::Updated) {
+                self.finish_role(outcome);
+                mount.hold_writes(Status::Blocked, &format!("it depends on {}", self.label(&object)));
+                return self.apply_and_report(mount.mappings).await;
+            }
+            config.decision = Decision::Update;
+        }
+        let mappings: Vec<Object> = mount
+            .mappings
+            .iter()
+            .map(|change| change.object.clone())
+            .collect();
+        self.apply_and_report(mount.mappings).await?;
+        let obstacle = mappings.iter().find_map(|mapping| self.obstacle(mapping));
+        if let Some((status, reason)) = obstacle.clone().filter(|_| config.decision.writes()) {
+            config.decision = Decision::Held(status, reason);
+        }
+        let mut outcome = self.apply(std::slice::from_ref(&config)).await?.remove(0);
+        match outcome.status {
+            Status::Updated if is_created => outcome.status = Status::Created,
+            Status::Differs => drop(self.apply(&[staged_copy(&config)]).await?),
+            _ => {}
+        }
+        let has_moved = matches!(
+            outcome.status,
+            Status::Created | Status::Updated | Status::Unchanged
+        );
+        self.finish_role(outcome);
+        if mount.asks_for_password && has_moved && obstacle.is_none() {
+            let networks = object
+                .get(&self.source)
+                .and_then(|mut config| config.remove("token_bound_cidrs"));
+            let networks = networks.filter(Value::is_array).unwrap_or_else(|| json!([]));
+            let missing = MissingCredential::BindPassword(&networks);
+            self.report.manual_step(&self.source.path, &mount.path, missing);
+        }
+        Ok(())
+    }
+}
+
+impl MappedMount<'_> {
+    fn hold_writes(&mut self, status: Status, reason: &str) {
+        self.asks_for_password = false;
+        let changes = self.config.iter_mut().chain(&mut self.mappings);
+        for change in changes.filter(|change| change.decision.writes()) {
+            change.decision = Decision::Held(status, reason.to_owned());
+        }
+    }
+}

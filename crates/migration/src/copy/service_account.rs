@@ -1,0 +1,105 @@
+//! The account with which an auth mount logs in to its directory or to AWS.
+//!
+//! The account's name and secret move together, and only while Conclave has no secret or with `--overwrite`. So a later run
+//! undoes neither a rotation in Conclave nor the choice of a second account.
+
+use super::{
+    change::{Change, Decision},
+    mounts::is_set,
+    namespace::NamespaceCopy,
+    options::Choice,
+};
+use crate::snapshot::{Fields, Object};
+use std::collections::BTreeMap;
+
+/// What a run does with the credentials of one configuration.
+#[derive(Default)]
+pub(super) struct AccountPlan<'a> {
+    credentials: BTreeMap<&'static str, &'a str>,
+    notes: Vec<String>,
+    /// Whether the configuration names an account whose secret Conclave will not have.
+    pub(super) lacks_secret: bool,
+}
+
+impl<'a> NamespaceCopy<'a> {
+    /// Decides whether a secret is sent, and puts the name of the account that Conclave will use into `fields`. Conclave's
+    /// read has `secret_field` with the suffix `_set`.
+    pub(super) fn plan_account(
+        &self,
+        config: &Object,
+        fields: &mut Fields,
+        account_field: &'static str,
+        secret_field: &'static str,
+    ) -> AccountPlan<'a> {
+        let mut plan = AccountPlan::default();
+        let stored = config.get(&self.destination).unwrap_or_default();
+        let supplied_account = self.supplied(config, account_field);
+        if let Some(secret) = self.new_secret(config, secret_field) {
+            plan.credentials.insert(secret_field, secret);
+            fields.extend(supplied_account.map(|account| (account_field.to_owned(), account.into())));
+        } else if !is_set(&stored, &format!("{secret_field}_set")) {
+            plan.lacks_secret = is_set(fields, account_field);
+        } else if let Some(account) = stored.get(account_field)
+            && fields
+                .get(account_field)
+                .is_some_and(|source_account| source_account != account)
+            && is_set(fields, account_field)
+        {
+            fields.insert(account_field.to_owned(), account.clone());
+            plan.notes.push(format!(
+                "Conclave keeps its own {account_field} and {secret_field}"
+            ));
+        }
+        plan
+    }
+
+    /// Adds the TLS client certificate of an LDAP mount, if it was supplied. Vault does not even show whether it has one.
+    pub(super) fn plan_client_certificate(&self, config: &Object, plan: &mut AccountPlan<'a>) {
+        let certificate = self.supplied(config, "client_tls_cert");
+        if let Some((certificate, key)) = certificate.zip(self.new_secret(config, "client_tls_key")) {
+            plan.credentials
+                .extend([("client_tls_cert", certificate), ("client_tls_key", key)]);
+        }
+    }
+
+    /// A supplied secret, unless Conclave keeps the one that it has.
+    fn new_secret(&self, config: &Object, field: &str) -> Option<&'a str> {
+        let stored = config.get(&self.destination).unwrap_or_default();
+        let is_wanted =
+            || !is_set(&stored, &format!("{field}_set")) || self.choice(config) == Some(Choice::Overwrite);
+        self.supplied(config, field).filter(|_| is_wanted())
+    }
+
+    fn supplied(&self, config: &Object, field: &str) -> Option<&'a str> {
+        let credentials = &self.run.options.credentials;
+        credentials.get(&self.key(config), field).first().copied()
+    }
+}
+
+impl<'a> AccountPlan<'a> {
+    pub(super) fn has_credentials(&self) -> bool {
+        !self.credentials.is_empty()
+    }
+
+    /// A configuration with a secret to send is written even if its settings are equal.
+    pub(super) fn add_to(self, change: &mut Change<'a>) {
+        if change.decision == Decision::Unchanged && self.has_credentials() {
+            change.decision = Decision::Update;
+        }
+        change.credentials = self.credentials;
+        change.notes.extend(self.notes);
+    }
+}
+
+/// Removes the settings with which Vault rotates the account's secret, and returns a note if it had any.
+pub(super) fn remove_rotation(fields: &mut Fields) -> Option<String> {
+    let is_rotation = |name: &str| name.starts_with("rotation_") || name == "password_policy";
+    let names = fields
+        .keys()
+        .filter(|name| is_rotation(name) && is_set(fields, name));
+    let names = Vec::from_iter(names.map(String::as_str)).join(", ");
+    fields.retain(|name, _| !is_rotation(name) && name != "disable_automated_rotation");
+    (!names.is_empty()).then(|| {
+        format!("without its {names}: Conclave does not rotate this account's secret automatically, and cannot follow the source's rotations")
+    })
+}
