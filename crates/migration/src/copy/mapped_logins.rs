@@ -131,16 +131,11 @@ impl<'a> NamespaceCopy<'a> {
             return Some((self.plan(object, fields, is_unfinished), false));
         }
         let mut notes = Vec::from_iter(remove_rotation(&mut fields));
-        if fields.insert("deny_null_bind".to_owned(), true.into()) == Some(Value::Bool(false)) {
-            notes.push(
-                "deny_null_bind is now true, because Conclave always rejects an empty password".to_owned(),
-            );
-        }
         let mut account = self.plan_account(&object, &mut fields, "binddn", "bindpass");
         self.plan_client_certificate(&object, &mut account);
         let lacks_password = account.lacks_secret;
         let mut change = self.plan(object.clone(), fields.clone(), is_unfinished);
-        // Without it, users would bind directly: past `userfilter`, and with aliases that name no imported entity.
+        // Without it, users would bind directly, which `userfilter` does not restrict, and their groups could be hidden.
         if lacks_password && (change.decision != Decision::Unchanged || self.is_staged(&object)) {
             change = self.plan(object, staged_fields(&fields), is_unfinished);
             notes.push("it has no bindpass yet".to_owned());

@@ -17,7 +17,10 @@ use crate::{
     server::full_path,
     snapshot::{
         Fields, Gap, Object,
-        oidc::{self, ALLOW_ALL, CONFIG, DEFAULT_KEY, DEFAULT_PROVIDER, DIRECTORIES, EFFECTIVE_ISSUER, SECRET_DIGEST},
+        oidc::{
+            self, ALLOW_ALL, CONFIG, DEFAULT_KEY, DEFAULT_PROVIDER, DIRECTORIES, EFFECTIVE_ISSUER,
+            SECRET_DIGEST,
+        },
         to_fields,
     },
 };
@@ -42,7 +45,9 @@ pub(super) fn kind(route: &str) -> Kind {
 /// The settings that a built-in object has in a new namespace.
 fn default_settings(route: &str) -> Fields {
     to_fields(&match route {
-        DEFAULT_KEY => json!({"algorithm": "RS256", "allowed_client_ids": ["*"], "rotation_period": DAY_S, "verification_ttl": DAY_S}),
+        DEFAULT_KEY => {
+            json!({"algorithm": "RS256", "allowed_client_ids": ["*"], "rotation_period": DAY_S, "verification_ttl": DAY_S})
+        }
         DEFAULT_PROVIDER => json!({"allowed_client_ids": ["*"], "scopes_supported": []}),
         _ => json!({"issuer": ""}),
     })
@@ -133,7 +138,11 @@ impl<'a> NamespaceCopy<'a> {
         let is_unused = match route {
             CONFIG => true,
             DEFAULT_KEY => !oidc::is_used(&self.source, route),
-            DEFAULT_PROVIDER => !self.source.oidc.keys().any(|route| kind(route) == Kind::OidcClient),
+            DEFAULT_PROVIDER => !self
+                .source
+                .oidc
+                .keys()
+                .any(|route| kind(route) == Kind::OidcClient),
             _ => false,
         };
         is_unused && differences(&Object::Oidc(route.to_owned()), &default_settings(route), fields).is_empty()

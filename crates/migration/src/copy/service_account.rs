@@ -12,6 +12,14 @@ use super::{
 use crate::snapshot::{Fields, Object};
 use std::collections::BTreeMap;
 
+/// The schedule on which Vault Enterprise rotates an account's secret.
+const ROTATION_FIELDS: [&str; 4] = [
+    "rotation_period",
+    "rotation_policy",
+    "rotation_schedule",
+    "rotation_window",
+];
+
 /// What a run does with the credentials of one configuration.
 #[derive(Default)]
 pub(super) struct AccountPlan<'a> {
@@ -93,12 +101,12 @@ impl<'a> AccountPlan<'a> {
 
 /// Removes the settings with which Vault rotates the account's secret, and returns a note if it had any.
 pub(super) fn remove_rotation(fields: &mut Fields) -> Option<String> {
-    let is_rotation = |name: &str| name.starts_with("rotation_") || name == "password_policy";
+    let is_rotation = |name: &str| ROTATION_FIELDS.contains(&name);
     let names = fields
         .keys()
         .filter(|name| is_rotation(name) && is_set(fields, name));
     let names = Vec::from_iter(names.map(String::as_str)).join(", ");
-    fields.retain(|name, _| !is_rotation(name) && name != "disable_automated_rotation");
+    fields.retain(|name, _| !is_rotation(name));
     (!names.is_empty()).then(|| {
         format!("without its {names}: Conclave does not rotate this account's secret automatically, and cannot follow the source's rotations")
     })

@@ -34,7 +34,10 @@ const OPTIONAL_MOUNT_SETTINGS: [&str; 7] = [
 pub(crate) const LOCKOUT: &str = "user_lockout_config";
 /// The name of each number in a request, and in a mount table.
 pub(crate) const LOCKOUT_NUMBERS: [(&str, &str); 3] = [
-    ("lockout_counter_reset", "user_lockout_counter_reset_duration"),
+    (
+        "lockout_counter_reset_duration",
+        "user_lockout_counter_reset_duration",
+    ),
     ("lockout_duration", "user_lockout_duration"),
     ("lockout_threshold", "user_lockout_threshold"),
 ];

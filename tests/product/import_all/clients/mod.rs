@@ -38,7 +38,7 @@ async fn a_company_moves_while_its_agents_keep_running() {
     assert_eq!(plan.status("sys/mounts/transit"), "created");
     assert_eq!(plan.entry("unsupported", "totp")["policies"], json!(["encrypt"]));
     assert_eq!(
-        plan.entry("unsupported", "auth/ldap")["policies"],
+        plan.entry("unsupported", "auth/radius")["policies"],
         json!(["directory-admin"])
     );
     assert!(
@@ -245,7 +245,7 @@ async fn no_restriction_is_lost_on_the_way() {
         return;
     };
     let (vault, conclave) = (&company.vault.root, &company.conclave);
-    let by_directory = company.expand("apps/data/{{identity.entity.aliases.$LDAP.name}}/*");
+    let by_directory = company.expand("apps/data/{{identity.entity.aliases.$RADIUS.name}}/*");
     vault
         .write_policy("pipeline", &[("apps/data/*", "read"), (&by_directory, "deny")])
         .await;
@@ -292,7 +292,7 @@ async fn no_restriction_is_lost_on_the_way() {
         ("auth/cert/certs/gateway", "created"),
     ]);
     assert_eq!(
-        report.entry("unsupported", "auth/ldap")["policies"],
+        report.entry("unsupported", "auth/radius")["policies"],
         json!(["directory-admin", "pipeline"])
     );
     assert_eq!(conclave.status("sys/policies/acl/pipeline").await, 404);
