@@ -7,6 +7,8 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod authorization_page;
+
 use axum::{
     Router,
     extract::Request,
@@ -59,11 +61,18 @@ pub fn is_navigation(method: &Method, headers: &HeaderMap) -> bool {
 }
 
 async fn serve(request: Request) -> Response {
-    let mut response = respond(&request);
+    let is_authorization_page = authorization_page::has_path(request.uri().path());
+    let mut response = match is_authorization_page && request.method() == Method::POST {
+        true => authorization_page::redirect_form(request).await,
+        false => respond(&request),
+    };
     for (name, value) in SECURITY_HEADERS {
         response
             .headers_mut()
             .insert(name, HeaderValue::from_static(value));
+    }
+    if is_authorization_page {
+        authorization_page::keep_opener(response.headers_mut());
     }
     response
 }

@@ -61,7 +61,12 @@ impl Access {
     ) -> Result<Result<Self, Denial>, OperationError> {
         let (app, namespace, deadline) = (&call.app, &call.address.namespace, call.deadline());
         let token_id = LeaseSelector::Id(sign_in.user_token);
-        if app.leases.find::<Token>(&namespace.home, token_id, now_ms, deadline).await?.is_none() {
+        if app
+            .leases
+            .find::<Token>(&namespace.home, token_id, now_ms, deadline)
+            .await?
+            .is_none()
+        {
             return Ok(Err(Denial::UserTokenEnded));
         }
         let Some(snapshot) = EntitySnapshot::find(app, namespace, &sign_in.entity_id, deadline).await? else {
@@ -77,10 +82,24 @@ impl Access {
         if !is_assigned(records, &named_client.client, &snapshot)? {
             return Ok(Err(Denial::NotAssigned));
         }
-        let mut preconditions = vec![Precondition::Living { lease: sign_in.user_token }, records.unchanged()];
+        let mut preconditions = vec![
+            Precondition::Living {
+                lease: sign_in.user_token,
+            },
+            records.unchanged(),
+        ];
         preconditions.extend(&snapshot.unchanged);
-        let scopes = sign_in.scopes.intersection(&provider.scopes_supported).cloned().collect();
-        Ok(Ok(Self { provider, snapshot, scopes, preconditions }))
+        let scopes = sign_in
+            .scopes
+            .intersection(&provider.scopes_supported)
+            .cloned()
+            .collect();
+        Ok(Ok(Self {
+            provider,
+            snapshot,
+            scopes,
+            preconditions,
+        }))
     }
 
     /// The claims about the user: `sub`, and those of the scopes.
@@ -92,7 +111,8 @@ impl Access {
             };
             for (claim, value) in scope.template.render(&self.snapshot, now_s)? {
                 if claims.contains_key(&claim) {
-                    let reason = format!("the scope {name} sets the claim {claim}, as another requested scope does");
+                    let reason =
+                        format!("the scope {name} sets the claim {claim}, as another requested scope does");
                     return Err(ErrorCode::InvalidRequest.because(reason));
                 }
                 claims.insert(claim, value);
@@ -103,7 +123,11 @@ impl Access {
     }
 }
 
-fn is_assigned(records: &Records, client: &Client, snapshot: &EntitySnapshot) -> Result<bool, OperationError> {
+fn is_assigned(
+    records: &Records,
+    client: &Client,
+    snapshot: &EntitySnapshot,
+) -> Result<bool, OperationError> {
     for name in &client.assignments {
         let assignment = resource::find::<Assignment>(records, name)?;
         if name == ALLOW_ALL || assignment.is_some_and(|assignment| assignment.names(snapshot)) {

@@ -29,8 +29,16 @@ const EVERY_ID: &str = "*";
 const IDS_MAX: usize = 4096;
 
 const FIELDS: [Field; 2] = [
-    field("entity_ids", Kind::Texts, "The IDs of the entities that may sign in."),
-    field("group_ids", Kind::Texts, "The IDs of the groups whose members may sign in, also through subgroups."),
+    field(
+        "entity_ids",
+        Kind::Texts,
+        "The IDs of the entities that may sign in.",
+    ),
+    field(
+        "group_ids",
+        Kind::Texts,
+        "The IDs of the groups whose members may sign in, also through subgroups.",
+    ),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -48,12 +56,17 @@ impl Resource for Assignment {
 
     fn built_in() -> Option<Self> {
         let every_id = BTreeSet::from([EVERY_ID.to_owned()]);
-        Some(Self { entity_ids: every_id.clone(), group_ids: every_id })
+        Some(Self {
+            entity_ids: every_id.clone(),
+            group_ids: every_id,
+        })
     }
 
     fn on_delete(&self, call: &Call, draft: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {
         if name == ALLOW_ALL {
-            return Err(OperationError::Invalid(format!("deletion of assignment {name:?} not allowed")));
+            return Err(OperationError::Invalid(format!(
+                "deletion of assignment {name:?} not allowed"
+            )));
         }
         let is_assigned = |client: &Client| client.assignments.contains(name);
         match resource::referrers(draft, call.namespace_path(), is_assigned)? {
@@ -81,14 +94,23 @@ fn normalize_id(id: &str) -> String {
 }
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let list = RouteSpec::new("Lists the OIDC provider's assignments.").list(Action::List, resource::list::<Assignment>);
-    let assignment = RouteSpec::new("An assignment: the entities and groups that may sign in to the clients that name it.")
-        .read(Action::Info, read)
-        .write(Action::Put, write)
-        .delete(Action::Delete, resource::delete::<Assignment>)
-        .fields(&FIELDS)
-        .with_options(RouteOptions::with_existence_check(resource::exists::<Assignment>));
-    vec![("/identity/oidc/assignment", list), ("/identity/oidc/assignment/{name}", assignment)]
+    let list = || {
+        RouteSpec::new("Lists the OIDC provider's assignments.")
+            .list(Action::List, resource::list::<Assignment>)
+    };
+    let assignment = RouteSpec::new(
+        "An assignment: the entities and groups that may sign in to the clients that name it.",
+    )
+    .read(Action::Info, read)
+    .write(Action::Put, write)
+    .delete(Action::Delete, resource::delete::<Assignment>)
+    .fields(&FIELDS)
+    .with_options(RouteOptions::with_existence_check(resource::exists::<Assignment>));
+    vec![
+        ("/identity/oidc/assignment", list()),
+        ("/identity/oidc/assignment/", list()),
+        ("/identity/oidc/assignment/{name}", assignment),
+    ]
 }
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -100,7 +122,9 @@ async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     if name == ALLOW_ALL {
-        return Err(invalid(format!("modification of assignment {name:?} not allowed")));
+        return Err(invalid(format!(
+            "modification of assignment {name:?} not allowed"
+        )));
     }
     let ids = |field: &Field| -> Result<Option<BTreeSet<String>>, VaultError> {
         let ids = set_field(&fields, field.name, IDS_MAX)?;
@@ -115,8 +139,14 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     })
     .await?;
     let mut warnings = fields.warnings(&FIELDS);
-    if entity_ids.iter().chain(&group_ids).any(|ids| ids.contains(EVERY_ID)) {
-        warnings.push(format!("{EVERY_ID:?} matches no ID. To let everyone sign in, use the assignment {ALLOW_ALL:?}."));
+    if entity_ids
+        .iter()
+        .chain(&group_ids)
+        .any(|ids| ids.contains(EVERY_ID))
+    {
+        warnings.push(format!(
+            "{EVERY_ID:?} matches no ID. To let everyone sign in, use the assignment {ALLOW_ALL:?}."
+        ));
     }
     Ok(envelope::no_content(&call.caller, &warnings))
 }

@@ -28,12 +28,29 @@ pub(crate) const FIELDS: [Field; 13] = [
     field("redirect_uri", Kind::Text, "One of the client's redirect URIs.").required(),
     field("response_type", Kind::Text, "Must be `code`.").required(),
     field("response_mode", Kind::Text, "Must be `query`, if it is given."),
-    field("scope", Kind::Text, "The scopes, separated by spaces, with `openid`. Unsupported ones are left out.").required(),
+    field(
+        "scope",
+        Kind::Text,
+        "The scopes, separated by spaces, with `openid`. Unsupported ones are left out.",
+    )
+    .required(),
     field("state", Kind::Text, "A value that the response repeats."),
     field("nonce", Kind::Text, "A value that the ID token repeats."),
-    field("max_age", Kind::Integer, "How many seconds ago the user must have logged in, at most."),
-    field("prompt", Kind::Text, "`none`, or any of `login`, `consent` and `select_account`."),
-    field("code_challenge", Kind::Text, "The PKCE challenge. Public clients need one."),
+    field(
+        "max_age",
+        Kind::Integer,
+        "How many seconds ago the user must have logged in, at most.",
+    ),
+    field(
+        "prompt",
+        Kind::Text,
+        "`none`, or any of `login`, `consent` and `select_account`.",
+    ),
+    field(
+        "code_challenge",
+        Kind::Text,
+        "The PKCE challenge. Public clients need one.",
+    ),
     field("code_challenge_method", Kind::Text, "`S256` or `plain`.").default_json("\"plain\""),
     field("request", Kind::Text, "Request objects are not supported.").rejected_by_handler(),
     field("request_uri", Kind::Text, "Request objects are not supported.").rejected_by_handler(),
@@ -71,7 +88,10 @@ impl Parameters {
                 repeated_name = Some(field.name);
             }
         }
-        Self { values, repeated_name }
+        Self {
+            values,
+            repeated_name,
+        }
     }
 
     pub(crate) fn from_body(fields: &Fields) -> Result<Self, VaultError> {
@@ -79,11 +99,17 @@ impl Parameters {
         for Field { name, .. } in FIELDS {
             values.extend(fields.string(name)?.map(|value| (name, value.to_string())));
         }
-        Ok(Self { values, repeated_name: None })
+        Ok(Self {
+            values,
+            repeated_name: None,
+        })
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.values
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     fn required(&self, name: &str) -> Result<&str, EndpointError> {
@@ -92,20 +118,29 @@ impl Parameters {
     }
 
     fn words(&self, name: &str) -> BTreeSet<&str> {
-        self.get(name).unwrap_or_default().split_ascii_whitespace().collect()
+        self.get(name)
+            .unwrap_or_default()
+            .split_ascii_whitespace()
+            .collect()
     }
 }
 
 impl TrustedRequest {
     /// An error of this function must never be sent to the redirect URI.
-    pub(crate) fn find(records: &Records, provider_name: &str, parameters: &Parameters) -> Result<Self, EndpointError> {
+    pub(crate) fn find(
+        records: &Records,
+        provider_name: &str,
+        parameters: &Parameters,
+    ) -> Result<Self, EndpointError> {
         if let Some(name) = parameters.repeated_name {
             return Err(ErrorCode::InvalidRequest.because(format!("{name} parameter is repeated")));
         }
         let client_id = parameters.get("client_id");
-        let client_id = client_id.ok_or_else(|| ErrorCode::InvalidClientId.because("client_id parameter is required"))?;
+        let client_id =
+            client_id.ok_or_else(|| ErrorCode::InvalidClientId.because("client_id parameter is required"))?;
         let client = ClientIndex::of(records)?.get(client_id);
-        let client = client.ok_or_else(|| ErrorCode::InvalidClientId.because("client with client_id not found"))?;
+        let client =
+            client.ok_or_else(|| ErrorCode::InvalidClientId.because("client with client_id not found"))?;
         let redirect_uri = parameters.required("redirect_uri")?;
         if !redirect_uri::is_registered(redirect_uri, &client.client.redirect_uris) {
             return Err(ErrorCode::InvalidRedirectUri.because("redirect_uri is not allowed for the client"));
@@ -119,7 +154,9 @@ impl TrustedRequest {
     }
 
     pub(crate) fn validate(&self, parameters: &Parameters) -> Result<RequestedAccess, EndpointError> {
-        let (client, invalid) = (&self.client.client, |reason: &str| Err(ErrorCode::InvalidRequest.because(reason)));
+        let (client, invalid) = (&self.client.client, |reason: &str| {
+            Err(ErrorCode::InvalidRequest.because(reason))
+        });
         if !self.provider.allows(&client.id) {
             return Err(ErrorCode::UnauthorizedClient.because("client is not authorized to use the provider"));
         }
@@ -130,7 +167,11 @@ impl TrustedRequest {
             return Err(ErrorCode::RequestUriNotSupported.because("request_uri parameter is not supported"));
         }
         for (name, value) in &parameters.values {
-            let bytes_max = if *name == "nonce" { NONCE_BYTES_MAX } else { PARAMETER_BYTES_MAX };
+            let bytes_max = if *name == "nonce" {
+                NONCE_BYTES_MAX
+            } else {
+                PARAMETER_BYTES_MAX
+            };
             if value.len() > bytes_max {
                 return invalid(&format!("{name} parameter has more than {bytes_max} bytes"));
             }
@@ -142,18 +183,29 @@ impl TrustedRequest {
         if parameters.required("response_type")? != "code" {
             return Err(ErrorCode::UnsupportedResponseType.because("unsupported response_type value"));
         }
-        if parameters.get("response_mode").is_some_and(|mode| mode != "query") {
+        if parameters
+            .get("response_mode")
+            .is_some_and(|mode| mode != "query")
+        {
             return invalid("response_mode must be query");
         }
-        let challenge = match (parameters.get("code_challenge"), parameters.get("code_challenge_method")) {
+        let challenge = match (
+            parameters.get("code_challenge"),
+            parameters.get("code_challenge_method"),
+        ) {
             (Some(challenge), method) => Some(Challenge::parse(challenge, method)?),
-            (None, _) if client.client_type == ClientType::Public => return invalid("PKCE is required for public clients"),
+            (None, _) if client.client_type == ClientType::Public => {
+                return invalid("PKCE is required for public clients");
+            }
             (None, Some("S256")) => return invalid("code_challenge_method needs a code_challenge"),
             (None, _) => None,
         };
         let supported_scopes = self.provider.scopes_supported.iter();
         Ok(RequestedAccess {
-            scopes: supported_scopes.filter(|scope| scopes.contains(scope.as_str())).cloned().collect(),
+            scopes: supported_scopes
+                .filter(|scope| scopes.contains(scope.as_str()))
+                .cloned()
+                .collect(),
             nonce: parameters.get("nonce").map(str::to_owned),
             challenge,
             max_age_s: max_age_s(parameters)?,
@@ -166,7 +218,8 @@ fn max_age_s(parameters: &Parameters) -> Result<Option<u64>, EndpointError> {
     let prompts = parameters.words("prompt");
     let is_interactive = |prompt: &&str| ["login", "consent", "select_account"].contains(prompt);
     if !prompts.iter().all(is_interactive) && !prompts.iter().eq(&["none"]) {
-        return Err(ErrorCode::InvalidRequest.because("prompt must be none, or any of login, consent and select_account"));
+        return Err(ErrorCode::InvalidRequest
+            .because("prompt must be none, or any of login, consent and select_account"));
     }
     let max_age_s = match parameters.get("max_age").map(str::parse::<u64>) {
         None => None,

@@ -15,6 +15,7 @@ use conclave_service::{
     leases::{Lease, NewLease, Token},
     mounts::Engine,
 };
+use conclave_types::plaintext;
 use conclave_vault::{
     body::Body,
     call::{Call, PublicCall},
@@ -73,15 +74,27 @@ async fn authorize_by_query(call: Call, name: PathParameter) -> Result<ApiRespon
 }
 
 async fn authorize_by_body(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
-    authorize(&call, name.as_str(), &Parameters::from_body(&Fields::read(&body)?)?).await
+    authorize(
+        &call,
+        name.as_str(),
+        &Parameters::from_body(&Fields::read(&body)?)?,
+    )
+    .await
 }
 
-async fn authorize(call: &Call, provider_name: &str, parameters: &Parameters) -> Result<ApiResponse, VaultError> {
+async fn authorize(
+    call: &Call,
+    provider_name: &str,
+    parameters: &Parameters,
+) -> Result<ApiResponse, VaultError> {
     let result = retry_on_change(&call.app, || issue_code(call, provider_name, parameters)).await;
     count_request("authorize", &result);
     let state = parameters.get("state").unwrap_or_default();
     match result {
-        Ok(code) => Ok(ApiResponse::json(StatusCode::OK, &AuthorizationResponse { code: &code, state })),
+        Ok(code) => Ok(ApiResponse::json_bytes(
+            StatusCode::OK,
+            plaintext::json(&AuthorizationResponse { code: &code, state }),
+        )),
         Err(EndpointError::Rejected(code, description)) => {
             let mut body = code.body(&description);
             body["state"] = state.into();
@@ -91,7 +104,11 @@ async fn authorize(call: &Call, provider_name: &str, parameters: &Parameters) ->
     }
 }
 
-async fn issue_code(call: &Call, provider_name: &str, parameters: &Parameters) -> Result<Zeroizing<String>, EndpointError> {
+async fn issue_code(
+    call: &Call,
+    provider_name: &str,
+    parameters: &Parameters,
+) -> Result<Zeroizing<String>, EndpointError> {
     let (records, now_ms) = resource::current_records(call).await?;
     let request = TrustedRequest::find(&records, provider_name, parameters)?;
     let requested_access = request.validate(parameters)?;
@@ -119,18 +136,28 @@ async fn issue_code(call: &Call, provider_name: &str, parameters: &Parameters) -
         Err(denial) => return Err(deny(denial.to_error(ErrorCode::AccessDenied)).await),
     };
     sign_in.entity_name = access.snapshot.entity.name;
-    sign_in.user_name = token.audit_identity().user.clone().unwrap_or_else(|| sign_in.entity_name.clone());
+    sign_in.user_name = token
+        .audit_identity()
+        .user
+        .clone()
+        .unwrap_or_else(|| sign_in.entity_name.clone());
     let login_ms = login_time_ms(token);
-    let is_recent = |max_age_s: u64| login_ms.is_some_and(|login_ms| now_ms.saturating_sub(login_ms) / 1000 <= max_age_s);
+    let is_recent =
+        |max_age_s: u64| login_ms.is_some_and(|login_ms| now_ms.saturating_sub(login_ms) / 1000 <= max_age_s);
     if !requested_access.max_age_s.is_none_or(is_recent) {
         return Err(ErrorCode::MaxAgeViolation.because("the application requires a more recent login"));
     }
-    if !sign_in.is_within_quota::<AuthorizationCode>(call).await? || !sign_in.is_within_quota::<AccessToken>(call).await? {
+    if !sign_in.is_within_quota::<AuthorizationCode>(call).await?
+        || !sign_in.is_within_quota::<AccessToken>(call).await?
+    {
         let reason = "the user has too many authorization codes or access tokens; log out to revoke them";
         return Err(deny(ErrorCode::AccessDenied.because(reason)).await);
     }
 
-    let (identifiers, detail) = (sign_in.code_identifiers(call)?, sign_in.describe("authorization code"));
+    let (identifiers, detail) = (
+        sign_in.code_identifiers(call)?,
+        sign_in.describe("authorization code"),
+    );
     let lease = NewLease {
         parent: Some(token.id),
         lifetime_ms: Some(CODE_TTL_MS),

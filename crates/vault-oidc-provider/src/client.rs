@@ -43,12 +43,19 @@ const ASSIGNMENTS: Field = field(
     Kind::Texts,
     "The assignments whose entities and groups may sign in. `allow_all` includes everyone. Without any, no one may.",
 );
-const KEY: Field = field("key", Kind::Text, "The key that signs its ID tokens. The key must allow the client's ID.")
-    .default_json("\"default\"")
-    .create_only();
-const ID_TOKEN_TTL: Field =
-    field("id_token_ttl", Kind::Duration, "The TTL of its ID tokens, at most the key's `verification_ttl`.")
-        .default_json("86400");
+const KEY: Field = field(
+    "key",
+    Kind::Text,
+    "The key that signs its ID tokens. The key must allow the client's ID.",
+)
+.default_json("\"default\"")
+.create_only();
+const ID_TOKEN_TTL: Field = field(
+    "id_token_ttl",
+    Kind::Duration,
+    "The TTL of its ID tokens, at most the key's `verification_ttl`.",
+)
+.default_json("86400");
 const ACCESS_TOKEN_TTL: Field = field(
     "access_token_ttl",
     Kind::Duration,
@@ -63,7 +70,14 @@ const CLIENT_TYPE: Field = field(
 .one_of(&["confidential", "public"])
 .default_json("\"confidential\"")
 .create_only();
-pub(crate) const FIELDS: [Field; 6] = [REDIRECT_URIS, ASSIGNMENTS, KEY, ID_TOKEN_TTL, ACCESS_TOKEN_TTL, CLIENT_TYPE];
+pub(crate) const FIELDS: [Field; 6] = [
+    REDIRECT_URIS,
+    ASSIGNMENTS,
+    KEY,
+    ID_TOKEN_TTL,
+    ACCESS_TOKEN_TTL,
+    CLIENT_TYPE,
+];
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -122,7 +136,13 @@ impl Resource for Client {
 
     fn on_delete(&self, call: &Call, draft: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {
         client_secret::store(call, draft, name, None)?;
-        keys::set_user(draft, &call.address.mounted, KeyUser::Client(name), Some(&self.key), None)
+        keys::set_user(
+            draft,
+            &call.address.mounted,
+            KeyUser::Client(name),
+            Some(&self.key),
+            None,
+        )
     }
 }
 
@@ -152,12 +172,20 @@ impl Client {
         let records = draft.records(call.namespace_path())?;
         for assignment in &self.assignments {
             if resource::find::<Assignment>(&records, assignment)?.is_none() {
-                return Err(OperationError::Invalid(format!("assignment {assignment:?} does not exist")));
+                return Err(OperationError::Invalid(format!(
+                    "assignment {assignment:?} does not exist"
+                )));
             }
         }
         let previous_key = stored_client.map(|client| client.key.as_str());
         let key_use = Some((self.key.as_str(), self.id_token_ttl_s * 1000));
-        keys::set_user(draft, &call.address.mounted, KeyUser::Client(name), previous_key, key_use)
+        keys::set_user(
+            draft,
+            &call.address.mounted,
+            KeyUser::Client(name),
+            previous_key,
+            key_use,
+        )
     }
 
     fn view<'a>(&'a self, client_secret: Option<&'a ClientSecret>) -> ClientView<'a> {
@@ -206,7 +234,11 @@ impl ClientSettings {
             None => None,
             Some("confidential") => Some(ClientType::Confidential),
             Some("public") => Some(ClientType::Public),
-            Some(_) => return Err(invalid("invalid client_type: it must be \"confidential\" or \"public\"")),
+            Some(_) => {
+                return Err(invalid(
+                    "invalid client_type: it must be \"confidential\" or \"public\"",
+                ));
+            }
         };
         Ok(Self {
             redirect_uris,
@@ -238,22 +270,29 @@ fn ttl_s(fields: &Fields, name: &'static str) -> Result<Option<u64>, VaultError>
     match ttl.as_secs() {
         _ if ttl.is_zero() => Ok(Some(DEFAULT_TTL_S)),
         ttl_s @ 1..=TTL_MAX_S => Ok(Some(ttl_s)),
-        _ => Err(VaultError::field(name, "it must be between one second and ten years")),
+        _ => Err(VaultError::field(
+            name,
+            "it must be between one second and ten years",
+        )),
     }
 }
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let clients = RouteSpec::new("Lists the OIDC provider's clients, without their secrets.").list(Action::List, list);
-    let client = RouteSpec::new("A client: an application that signs its users in. A read returns its ID and secret.")
-        .read(Action::Get, read)
-        .write(Action::Put, write)
-        .delete(Action::Delete, resource::delete::<Client>)
-        .fields(&FIELDS)
-        .with_options(RouteOptions::with_existence_check(resource::exists::<Client>));
+    let clients = || {
+        RouteSpec::new("Lists the OIDC provider's clients, without their secrets.").list(Action::List, list)
+    };
+    let client =
+        RouteSpec::new("A client: an application that signs its users in. A read returns its ID and secret.")
+            .read(Action::Get, read)
+            .write(Action::Put, write)
+            .delete(Action::Delete, resource::delete::<Client>)
+            .fields(&FIELDS)
+            .with_options(RouteOptions::with_existence_check(resource::exists::<Client>));
     let rotation = RouteSpec::new("Replaces a client's secret. The old one stops working immediately.")
         .write(Action::Put, client_secret::rotate);
     vec![
-        ("/identity/oidc/client", clients),
+        ("/identity/oidc/client", clients()),
+        ("/identity/oidc/client/", clients()),
         ("/identity/oidc/client/{name}", client),
         ("/identity/oidc/client/{name}/rotate-secret", rotation),
     ]
@@ -280,12 +319,20 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     resource::write::<Client>(&call, name, |stored_client, _, draft| {
         let new_client = || Client::new(client_secret::random_text(ID_CHARACTERS).to_string());
         let mut client = settings.apply_to(stored_client.cloned().unwrap_or_else(new_client));
-        let immutable = |field: Field| Err(OperationError::Invalid(format!("{} modification is not allowed", field.name)));
+        let immutable = |field: Field| {
+            Err(OperationError::Invalid(format!(
+                "{} modification is not allowed",
+                field.name
+            )))
+        };
         match stored_client {
             Some(stored_client) if stored_client.key != client.key => return immutable(KEY),
-            Some(stored_client) if stored_client.client_type != client.client_type => return immutable(CLIENT_TYPE),
+            Some(stored_client) if stored_client.client_type != client.client_type => {
+                return immutable(CLIENT_TYPE);
+            }
             None if client.client_type == ClientType::Confidential => {
-                client.secret_digest = client_secret::store(&call, draft, name, Some(&ClientSecret::generate()))?;
+                client.secret_digest =
+                    client_secret::store(&call, draft, name, Some(&ClientSecret::generate()))?;
             }
             _ => {}
         }

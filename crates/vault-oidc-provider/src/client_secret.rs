@@ -69,7 +69,10 @@ pub(crate) fn digest(credential: &str) -> String {
 
 /// Compares in constant time.
 pub(crate) fn has_digest(credential: &str, expected_digest: &str) -> bool {
-    digest(credential).as_bytes().ct_eq(expected_digest.as_bytes()).into()
+    digest(credential)
+        .as_bytes()
+        .ct_eq(expected_digest.as_bytes())
+        .into()
 }
 
 /// Drafts a client's secret, or its deletion. Returns the digest for the client's record.
@@ -123,13 +126,24 @@ pub(crate) async fn rotate(call: Call, name: PathParameter) -> Result<ApiRespons
     let (name, home) = (name_from_path(&name)?, call.namespace_path());
     let draft_rotation = |draft: &mut Draft<'_>| {
         let client = draft.get::<Client>(home, name)?;
-        let client = client.ok_or_else(|| OperationError::Invalid(format!("client {name:?} does not exist")))?;
+        let client =
+            client.ok_or_else(|| OperationError::Invalid(format!("client {name:?} does not exist")))?;
         if client.client_type == ClientType::Public {
-            return Err(OperationError::Invalid("a public client has no secret".to_owned()));
+            return Err(OperationError::Invalid(
+                "a public client has no secret".to_owned(),
+            ));
         }
         let secret_digest = store(&call, draft, name, Some(&ClientSecret::generate()))?;
-        Ok(draft.put(home, name, &Client { secret_digest, ..Client::clone(&client) })?)
+        Ok(draft.put(
+            home,
+            name,
+            &Client {
+                secret_digest,
+                ..Client::clone(&client)
+            },
+        )?)
     };
-    call.change(&audit_description::<Client>(home, name), draft_rotation).await?;
+    call.change(&audit_description::<Client>(home, name), draft_rotation)
+        .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }

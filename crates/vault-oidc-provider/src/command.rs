@@ -42,7 +42,11 @@ impl<'a> AuditedCommand<'a> {
     }
 
     pub(crate) fn add(&mut self, action: Action, detail: &str, operation: Operation) {
-        let entry = PlainRecord::new(self.caller, self.app.operations.node_name(), Subject::Other(detail));
+        let entry = PlainRecord::new(
+            self.caller,
+            self.app.operations.node_name(),
+            Subject::Other(detail),
+        );
         let mut step = entry.step_for(&self.app.cluster, &self.keyring, self.caller, action, operation);
         step.preconditions.append(&mut self.preconditions);
         self.steps.push(step);
@@ -55,7 +59,10 @@ impl<'a> AuditedCommand<'a> {
         identifiers: &LeaseIdentifiers,
         lease: &NewLease<T>,
     ) {
-        let (_, grant) = self.app.leases.granting(&self.keyring, self.address.namespace_path(), identifiers, lease);
+        let (_, grant) =
+            self.app
+                .leases
+                .granting(&self.keyring, self.address.namespace_path(), identifiers, lease);
         self.add(action, detail, grant);
     }
 
@@ -65,7 +72,10 @@ impl<'a> AuditedCommand<'a> {
     /// `Changing`: a precondition failed or a lease has ended. Nothing was done, and the caller must decide again.
     pub(crate) async fn propose(self, action: Action) -> Result<(), OperationError> {
         let (store, deadline) = (self.address.store(), self.app.deadline());
-        let response = self.app.operations.propose_for_engine(self.caller, action, &store, self.steps, deadline);
+        let response =
+            self.app
+                .operations
+                .propose_for_engine(self.caller, action, &store, self.steps, deadline);
         match response.await?.map(|response| response.outcome) {
             None | Some(Outcome::Done(_)) => Ok(()),
             Some(Outcome::Refused { refusal, .. }) => Err(match refusal {
@@ -87,7 +97,11 @@ pub(crate) async fn audit_denial(
     action: Action,
     detail: &str,
 ) -> Result<(), OperationError> {
-    match app.operations.deny(caller, action, Subject::Other(detail), app.deadline()).await {
+    match app
+        .operations
+        .deny(caller, action, Subject::Other(detail), app.deadline())
+        .await
+    {
         OperationError::Denied => Ok(()),
         error => Err(error),
     }

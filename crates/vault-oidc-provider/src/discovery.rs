@@ -23,7 +23,10 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
         .read(Action::Info, public_keys)
         .public_for(&[Operation::Read]);
     vec![
-        ("/identity/oidc/provider/{name}/.well-known/openid-configuration", configuration),
+        (
+            "/identity/oidc/provider/{name}/.well-known/openid-configuration",
+            configuration,
+        ),
         ("/identity/oidc/provider/{name}/.well-known/keys", keys),
     ]
 }
@@ -31,8 +34,16 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
 async fn configuration(call: PublicCall, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let records = resource::applied_records(&call).await?;
     let provider = resource::find::<Provider>(&records, name.as_str())?.ok_or(VaultError::Nothing)?;
-    let ProviderUrls { issuer, authorization_page } = provider.urls(&call, name.as_str()).await?;
-    let scopes: Vec<&str> = provider.scopes_supported.iter().map(String::as_str).chain([OPENID]).collect();
+    let ProviderUrls {
+        issuer,
+        authorization_page,
+    } = provider.urls(&call, name.as_str()).await?;
+    let scopes: Vec<&str> = provider
+        .scopes_supported
+        .iter()
+        .map(String::as_str)
+        .chain([OPENID])
+        .collect();
     let document = json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),

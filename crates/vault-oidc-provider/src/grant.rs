@@ -10,8 +10,11 @@ use conclave_service::{
     mounts::Namespace,
     operations::{Caller, OperationError},
 };
-use conclave_types::{grants::{Principal, PrincipalKind}, plaintext};
-use conclave_vault::{call::Call, token_namespace::namespace_for_audit};
+use conclave_types::{
+    grants::{Principal, PrincipalKind},
+    plaintext,
+};
+use conclave_vault::call::Call;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};
 use zeroize::Zeroizing;
@@ -24,7 +27,10 @@ const RANDOM_CHARACTERS: usize = 32;
 
 /// The most codes, and separately access tokens, of one entity. Signing in needs only the default policy, and every node
 /// stores them.
-const QUOTA: Quota = Quota { leases: 10_000, bytes: 16 << 20 };
+const QUOTA: Quota = Quota {
+    leases: 10_000,
+    bytes: 16 << 20,
+};
 
 /// A user's sign-in to a client.
 #[derive(Clone, Serialize, Deserialize)]
@@ -91,15 +97,19 @@ impl SignIn {
     /// The caller of the client's requests for this sign-in. The limits are shared only with the same user's, so that one
     /// user of a public client cannot exhaust them for all.
     pub(crate) fn client_caller(&self, anonymous_caller: &Caller, namespace: &Namespace) -> Caller {
-        let principal = |name: String| Principal::new(PrincipalKind::Token, name).expect("names and IDs are printable");
+        let principal =
+            |name: String| Principal::new(PrincipalKind::Token, name).expect("names and IDs are printable");
         let mut caller = Caller {
             principal: principal(format!("oidc-client-{}", self.client_name)),
-            account: Some(principal(format!("oidc-client-{}/{}", self.client_id, self.entity_id))),
+            account: Some(principal(format!(
+                "oidc-client-{}/{}",
+                self.client_id, self.entity_id
+            ))),
             ..anonymous_caller.clone()
         };
         let identity = Arc::make_mut(caller.identity.get_or_insert_default());
         identity.method = Some("oidc-provider".to_owned());
-        identity.auth_namespace = namespace_for_audit(namespace);
+        identity.auth_namespace = (!namespace.is_root()).then(|| namespace.path.as_str().to_owned());
         identity.user = Some(self.user_name.clone());
         identity.entity_id = Some(self.entity_id.clone());
         identity.entity_name = Some(self.entity_name.clone());
@@ -108,17 +118,29 @@ impl SignIn {
 
     /// Names the sign-in in audit entries.
     pub(crate) fn describe(&self, credential: &str) -> String {
-        format!("{credential} of {} at oidc client {}", self.user_name, self.client_name)
+        format!(
+            "{credential} of {} at oidc client {}",
+            self.user_name, self.client_name
+        )
     }
 
     fn subgroup(&self) -> Subgroup {
-        Subgroup { group: self.entity_id.clone(), name: String::new() }
+        Subgroup {
+            group: self.entity_id.clone(),
+            name: String::new(),
+        }
     }
 
     /// Whether the entity may have another lease of this kind.
-    pub(crate) async fn is_within_quota<T: PathIndexed>(&self, call: &Call<impl Sync>) -> Result<bool, OperationError> {
+    pub(crate) async fn is_within_quota<T: PathIndexed>(
+        &self,
+        call: &Call<impl Sync>,
+    ) -> Result<bool, OperationError> {
         let position = (call.namespace_path(), &self.subgroup());
-        call.app.leases.is_within_quota::<T>(position, QUOTA, call.deadline()).await
+        call.app
+            .leases
+            .is_within_quota::<T>(position, QUOTA, call.deadline())
+            .await
     }
 
     /// Generates a code.
@@ -135,7 +157,8 @@ impl SignIn {
 
 /// The handle of the access token for a code.
 pub(crate) fn access_token_handle(code: &str) -> &str {
-    code.get(CODE_PREFIX.len() + RANDOM_CHARACTERS..).unwrap_or_default()
+    code.get(CODE_PREFIX.len() + RANDOM_CHARACTERS..)
+        .unwrap_or_default()
 }
 
 /// Generates the access token for a valid code.
@@ -147,7 +170,11 @@ pub(crate) fn access_token_identifiers(code: &str) -> LeaseIdentifiers {
 }
 
 /// Deducts a granted lease from its entity's quota.
-pub(crate) fn charge_quota<T: PathIndexed>(call: &Call<impl Sync>, identifiers: &LeaseIdentifiers, content: &T) {
+pub(crate) fn charge_quota<T: PathIndexed>(
+    call: &Call<impl Sync>,
+    identifiers: &LeaseIdentifiers,
+    content: &T,
+) {
     let bytes = plaintext::json(content).len();
     call.app.leases.charge_quota::<T>(&identifiers.handle, bytes);
 }

@@ -27,17 +27,23 @@ const ID_BYTES: RangeInclusive<usize> = 1..=128;
 const SECRET_BYTES: RangeInclusive<usize> = 32..=256;
 
 const CLIENT_ID: Field = field("client_id", Kind::Text, "The client's ID.").required();
-const CLIENT_SECRET: Field = field("client_secret", Kind::Text, "The secret of a confidential client.").secret();
+const CLIENT_SECRET: Field = field(
+    "client_secret",
+    Kind::Text,
+    "The secret of a confidential client.",
+)
+.secret();
 
 fn known_fields() -> Vec<Field> {
     [&client::FIELDS[..], &[CLIENT_ID, CLIENT_SECRET]].concat()
 }
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let route = RouteSpec::new("Creates or replaces a client of the OIDC provider, with the given ID and secret.")
-        .write(Action::Put, write)
-        .fields(&known_fields())
-        .with_options(RouteOptions::REQUIRES_ROOT);
+    let route =
+        RouteSpec::new("Creates or replaces a client of the OIDC provider, with the given ID and secret.")
+            .write(Action::Put, write)
+            .fields(&known_fields())
+            .with_options(RouteOptions::REQUIRES_ROOT);
     vec![("/sys/import/oidc-client/{name}", route)]
 }
 
@@ -56,20 +62,38 @@ async fn write(mut call: Call, name: PathParameter, body: Body) -> Result<ApiRes
         ClientType::Public => return Err(VaultError::field(CLIENT_SECRET.name, "a public client has none")),
     };
     // Keys and secrets belong to the identity mount, but this request is addressed to `sys/`.
-    let mounts = call.app.mounts.all(&call.address.namespace, call.deadline()).await?;
-    let identity_mount = mounts.iter().find(|located_mount| located_mount.mount.engine == Engine::Identity);
+    let mounts = call
+        .app
+        .mounts
+        .all(&call.address.namespace, call.deadline())
+        .await?;
+    let identity_mount = mounts
+        .iter()
+        .find(|located_mount| located_mount.mount.engine == Engine::Identity);
     call.address.mounted = identity_mount.ok_or(VaultError::UnsupportedPath)?.clone();
     keys::prepare(&call, &client.key).await?;
     resource::write::<Client>(&call, name, |stored_client, records, draft| {
-        if let Some(owner) = ClientIndex::of(records)?.get(&client.id).filter(|owner| owner.name != name) {
-            return Err(OperationError::Invalid(format!("the client {:?} has the same client_id", owner.name)));
+        if let Some(owner) = ClientIndex::of(records)?
+            .get(&client.id)
+            .filter(|owner| owner.name != name)
+        {
+            return Err(OperationError::Invalid(format!(
+                "the client {:?} has the same client_id",
+                owner.name
+            )));
         }
         client.link(&call, draft, name, stored_client)?;
         let secret_digest = client_secret::store(&call, draft, name, secret.as_ref())?;
-        Ok(Client { secret_digest, ..client.clone() })
+        Ok(Client {
+            secret_digest,
+            ..client.clone()
+        })
     })
     .await?;
-    Ok(envelope::no_content(&call.caller, &fields.warnings(&known_fields())))
+    Ok(envelope::no_content(
+        &call.caller,
+        &fields.warnings(&known_fields()),
+    ))
 }
 
 /// These characters are the same in URLs and in HTTP Basic authentication, whether or not a client encodes them.
@@ -78,5 +102,8 @@ fn check_credential(field: Field, text: &str, length: RangeInclusive<usize>) -> 
         return Ok(());
     }
     let (min, max) = length.into_inner();
-    Err(VaultError::field(field.name, format!("it must be {min} to {max} letters, digits and `-._~`")))
+    Err(VaultError::field(
+        field.name,
+        format!("it must be {min} to {max} letters, digits and `-._~`"),
+    ))
 }

@@ -69,7 +69,8 @@ impl EndpointError {
         };
         let response = |status| ApiResponse::json(status, &code.body(description));
         let challenge = |challenge| {
-            response(StatusCode::UNAUTHORIZED).with_header(WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
+            response(StatusCode::UNAUTHORIZED)
+                .with_header(WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
         };
         match code {
             ErrorCode::InvalidClient => challenge("Basic realm=\"conclave\""),
@@ -105,10 +106,7 @@ pub(crate) fn from_vault_error(error: &VaultError) -> ApiResponse {
 }
 
 /// Like [`key_errors::retry_on_change`], for an endpoint.
-pub(crate) async fn retry_on_change<T, F>(
-    app: &AppState,
-    attempt: impl Fn() -> F,
-) -> Result<T, EndpointError>
+pub(crate) async fn retry_on_change<T, F>(app: &AppState, attempt: impl Fn() -> F) -> Result<T, EndpointError>
 where
     F: Future<Output = Result<T, EndpointError>>,
 {

@@ -24,7 +24,10 @@ impl Challenge {
         match method {
             None | Some("plain") => Ok(Self(digest(challenge))),
             Some("S256") => Ok(Self(challenge.to_owned())),
-            Some(_) => Err(ErrorCode::InvalidRequest.because("invalid code_challenge_method: it must be S256 or plain")),
+            Some(_) => {
+                Err(ErrorCode::InvalidRequest
+                    .because("invalid code_challenge_method: it must be S256 or plain"))
+            }
         }
     }
 }
@@ -34,10 +37,16 @@ pub(crate) fn verify(challenge: Option<&Challenge>, verifier: Option<&str>) -> R
     match (challenge, verifier) {
         (None, None) => Ok(()),
         // An attacker has removed the challenge from the request, or injected another request's code.
-        (None, Some(_)) => Err(ErrorCode::InvalidRequest.because("unexpected code_verifier for token exchange")),
-        (Some(_), None) => Err(ErrorCode::InvalidRequest.because("expected code_verifier for token exchange")),
+        (None, Some(_)) => {
+            Err(ErrorCode::InvalidRequest.because("unexpected code_verifier for token exchange"))
+        }
+        (Some(_), None) => {
+            Err(ErrorCode::InvalidRequest.because("expected code_verifier for token exchange"))
+        }
         (Some(challenge), Some(verifier)) if has_digest(verifier, &challenge.0) => Ok(()),
-        (Some(_), Some(_)) => Err(ErrorCode::InvalidGrant.because("invalid code_verifier for token exchange")),
+        (Some(_), Some(_)) => {
+            Err(ErrorCode::InvalidGrant.because("invalid code_verifier for token exchange"))
+        }
     }
 }
 

@@ -34,13 +34,23 @@ const ISSUER: Field = field(
     Kind::Text,
     "The scheme, host and port at which browsers and applications reach the cluster. Default: the cluster's issuer address.",
 );
-const ALLOWED_CLIENT_IDS: Field =
-    field("allowed_client_ids", Kind::Texts, "The IDs of the clients that may use the provider, or `*` for all.");
-const SCOPES_SUPPORTED: Field =
-    field("scopes_supported", Kind::Texts, "The scopes that clients may request in addition to `openid`.");
+const ALLOWED_CLIENT_IDS: Field = field(
+    "allowed_client_ids",
+    Kind::Texts,
+    "The IDs of the clients that may use the provider, or `*` for all.",
+);
+const SCOPES_SUPPORTED: Field = field(
+    "scopes_supported",
+    Kind::Texts,
+    "The scopes that clients may request in addition to `openid`.",
+);
 const FIELDS: [Field; 3] = [ISSUER, ALLOWED_CLIENT_IDS, SCOPES_SUPPORTED];
-const ALLOWED_CLIENT_ID: Field =
-    field("allowed_client_id", Kind::Text, "Lists only the providers that this client may use.").in_query();
+const ALLOWED_CLIENT_ID: Field = field(
+    "allowed_client_id",
+    Kind::Text,
+    "Lists only the providers that this client may use.",
+)
+.in_query();
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -65,12 +75,17 @@ impl Resource for Provider {
 
     fn built_in() -> Option<Self> {
         let allowed_client_ids = BTreeSet::from([EVERY_CLIENT.to_owned()]);
-        Some(Self { allowed_client_ids, ..Self::default() })
+        Some(Self {
+            allowed_client_ids,
+            ..Self::default()
+        })
     }
 
     fn on_delete(&self, _: &Call, _: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {
         match name {
-            DEFAULT => Err(OperationError::Invalid(format!("deletion of OIDC provider {name:?} not allowed"))),
+            DEFAULT => Err(OperationError::Invalid(format!(
+                "deletion of OIDC provider {name:?} not allowed"
+            ))),
             _ => Ok(()),
         }
     }
@@ -103,14 +118,22 @@ impl Provider {
 }
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let providers = RouteSpec::new("Lists the OIDC providers.").list(Action::List, list).fields(&[ALLOWED_CLIENT_ID]);
+    let providers = || {
+        RouteSpec::new("Lists the OIDC providers.")
+            .list(Action::List, list)
+            .fields(&[ALLOWED_CLIENT_ID])
+    };
     let provider = RouteSpec::new("An OIDC provider: an issuer, with its clients and scopes.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .delete(Action::Delete, resource::delete::<Provider>)
         .fields(&FIELDS)
         .with_options(RouteOptions::with_existence_check(resource::exists::<Provider>));
-    vec![("/identity/oidc/provider", providers), ("/identity/oidc/provider/{name}", provider)]
+    vec![
+        ("/identity/oidc/provider", providers()),
+        ("/identity/oidc/provider/", providers()),
+        ("/identity/oidc/provider/{name}", provider),
+    ]
 }
 
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {

@@ -9,14 +9,8 @@ use conclave_cluster::apply::KEY_USES;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use conclave_vault::{
-    address::RequestTarget,
-    call::Call,
-    envelope,
-    errors::VaultError,
-    fields::Fields,
-    listing,
-    logins::names::is_valid_name,
-    paths::PathParameter,
+    address::RequestTarget, call::Call, envelope, errors::VaultError, fields::Fields, listing,
+    logins::names::is_valid_name, paths::PathParameter,
 };
 use futures::future::BoxFuture;
 use std::{
@@ -114,13 +108,17 @@ pub(crate) fn name_from_path(name: &PathParameter) -> Result<&str, VaultError> {
     let name = Some(name.as_str()).filter(|name| is_valid_name(name));
     match name.ok_or(VaultError::UnsupportedPath)? {
         name if name.len() <= NAME_BYTES_MAX => Ok(name),
-        _ => Err(VaultError::field("name", format!("it has more than {NAME_BYTES_MAX} bytes"))),
+        _ => Err(VaultError::field(
+            "name",
+            format!("it has more than {NAME_BYTES_MAX} bytes"),
+        )),
     }
 }
 
 /// Audits the lookup and reads one.
 pub(crate) async fn audited_read<R: Resource>(call: &Call, name: &str) -> Result<Arc<R>, VaultError> {
-    call.audit_lookup(&audit_description::<R>(call.namespace_path(), name)).await?;
+    call.audit_lookup(&audit_description::<R>(call.namespace_path(), name))
+        .await?;
     find::<R>(&*applied_records(call).await?, name)?.ok_or(VaultError::Nothing)
 }
 
@@ -153,14 +151,17 @@ pub(crate) async fn write<R: Resource>(
             }
             if names::<R>(&records).len() >= R::COUNT_MAX {
                 let (count, kind) = (R::COUNT_MAX, R::KIND);
-                let reason = format!("the namespace has reached its limit of {count} {kind}s; delete one first");
+                let reason =
+                    format!("the namespace has reached its limit of {count} {kind}s; delete one first");
                 return Err(OperationError::Invalid(reason));
             }
         }
         let resource = change(stored_resource.as_deref(), &records, draft)?;
         Ok(draft.put(home, name, &resource)?)
     };
-    Ok(call.change(&audit_description::<R>(home, name), draft_change).await?)
+    Ok(call
+        .change(&audit_description::<R>(home, name), draft_change)
+        .await?)
 }
 
 /// The handler that deletes one, if it exists.
@@ -173,7 +174,8 @@ pub(crate) async fn delete<R: Resource>(call: Call, name: PathParameter) -> Resu
         }
         Ok(draft.delete::<R>(home, name)?)
     };
-    call.change(&audit_description::<R>(home, name), draft_deletion).await?;
+    call.change(&audit_description::<R>(home, name), draft_deletion)
+        .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
@@ -184,7 +186,10 @@ pub(crate) fn referrers<R: Resource>(
     refers: impl Fn(&R) -> bool,
 ) -> Result<Option<String>, OperationError> {
     let resources = all::<R>(&*draft.records(home)?)?.into_iter();
-    let names: Vec<String> = resources.filter(|(_, resource)| refers(resource)).map(|(name, _)| name).collect();
+    let names: Vec<String> = resources
+        .filter(|(_, resource)| refers(resource))
+        .map(|(name, _)| name)
+        .collect();
     Ok((!names.is_empty()).then(|| names.join(", ")))
 }
 
@@ -197,7 +202,10 @@ pub(crate) fn set_field(
     let Some(items) = fields.strings(name)? else {
         return Ok(None);
     };
-    let items = items.iter().map(|item| item.trim()).filter(|item| !item.is_empty());
+    let items = items
+        .iter()
+        .map(|item| item.trim())
+        .filter(|item| !item.is_empty());
     let items: BTreeSet<String> = items.map(str::to_owned).collect();
     if items.len() > count_max || items.iter().any(|item| item.len() > ITEM_BYTES_MAX) {
         let reason = format!("it may have {count_max} items of {ITEM_BYTES_MAX} bytes each");

@@ -57,14 +57,19 @@ impl Resource for Scope {
 }
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let list = RouteSpec::new("Lists the OIDC provider's scopes.").list(Action::List, resource::list::<Scope>);
+    let list =
+        || RouteSpec::new("Lists the OIDC provider's scopes.").list(Action::List, resource::list::<Scope>);
     let scope = RouteSpec::new("A scope: claims that a client can request about its user.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .delete(Action::Delete, resource::delete::<Scope>)
         .fields(&FIELDS)
         .with_options(RouteOptions::with_existence_check(resource::exists::<Scope>));
-    vec![("/identity/oidc/scope", list), ("/identity/oidc/scope/{name}", scope)]
+    vec![
+        ("/identity/oidc/scope", list()),
+        ("/identity/oidc/scope/", list()),
+        ("/identity/oidc/scope/{name}", scope),
+    ]
 }
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -81,7 +86,10 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     let template = fields.string(TEMPLATE.name)?;
     let template = template.map(|text| ClaimsTemplate::parse(&text)).transpose()?;
     let description = fields.string(DESCRIPTION.name)?.map(|text| text.to_string());
-    if description.as_ref().is_some_and(|text| text.len() > DESCRIPTION_BYTES_MAX) {
+    if description
+        .as_ref()
+        .is_some_and(|text| text.len() > DESCRIPTION_BYTES_MAX)
+    {
         let reason = format!("it has more than {DESCRIPTION_BYTES_MAX} bytes");
         return Err(VaultError::field(DESCRIPTION.name, reason));
     }

@@ -24,6 +24,7 @@ use conclave_service::{
     leases::{Lease, LeaseSelector, NewLease},
     operations::Caller,
 };
+use conclave_types::plaintext;
 use conclave_vault::{
     body::Body,
     call::PublicCall,
@@ -32,7 +33,7 @@ use conclave_vault::{
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
 };
-use conclave_vault_identity_tokens::keys::{self, NamedKey, SigningRequest};
+use conclave_vault_identity_tokens::keys::{NamedKey, SigningRequest};
 use http::{
     HeaderMap, HeaderValue, StatusCode,
     header::{AUTHORIZATION, PRAGMA},
@@ -43,12 +44,32 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 const GRANT_TYPE: Field = field("grant_type", Kind::Text, "Must be `authorization_code`.").required();
-const CODE: Field = field("code", Kind::Text, "The authorization code.").required().secret();
-const REDIRECT_URI: Field = field("redirect_uri", Kind::Text, "The redirect URI of the authorization request.").required();
-const CODE_VERIFIER: Field = field("code_verifier", Kind::Text, "The PKCE verifier, if the request had a challenge.").secret();
-const CLIENT_ID: Field = field("client_id", Kind::Text, "The client's ID, unless it uses HTTP Basic authentication.");
-const CLIENT_SECRET: Field =
-    field("client_secret", Kind::Text, "The client's secret, unless it uses HTTP Basic authentication.").secret();
+const CODE: Field = field("code", Kind::Text, "The authorization code.")
+    .required()
+    .secret();
+const REDIRECT_URI: Field = field(
+    "redirect_uri",
+    Kind::Text,
+    "The redirect URI of the authorization request.",
+)
+.required();
+const CODE_VERIFIER: Field = field(
+    "code_verifier",
+    Kind::Text,
+    "The PKCE verifier, if the request had a challenge.",
+)
+.secret();
+const CLIENT_ID: Field = field(
+    "client_id",
+    Kind::Text,
+    "The client's ID, unless it uses HTTP Basic authentication.",
+);
+const CLIENT_SECRET: Field = field(
+    "client_secret",
+    Kind::Text,
+    "The client's secret, unless it uses HTTP Basic authentication.",
+)
+.secret();
 
 type Text = Zeroizing<String>;
 
@@ -88,7 +109,14 @@ struct TokenResponse<'a> {
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let route = RouteSpec::new("Exchanges an authorization code for an ID token and an access token.")
         .write(Action::Login, token)
-        .fields(&[GRANT_TYPE, CODE, REDIRECT_URI, CODE_VERIFIER, CLIENT_ID, CLIENT_SECRET])
+        .fields(&[
+            GRANT_TYPE,
+            CODE,
+            REDIRECT_URI,
+            CODE_VERIFIER,
+            CLIENT_ID,
+            CLIENT_SECRET,
+        ])
         .with_options(RouteOptions::LOGIN)
         .with_error_format(from_vault_error);
     vec![("/identity/oidc/provider/{name}/token", route)]
@@ -98,10 +126,18 @@ async fn token(call: PublicCall, name: PathParameter, headers: HeaderMap, body: 
     let issue_tokens = async {
         let fields = Fields::read(&body)?;
         let credentials = ClientCredentials::read(&headers, &fields)?;
-        let request = TokenRequest { call: &call, provider_name: name.as_str(), fields, credentials };
+        let request = TokenRequest {
+            call: &call,
+            provider_name: name.as_str(),
+            fields,
+            credentials,
+        };
         let exchange = retry_on_change(&call.app, || request.exchange_code()).await?;
         let id_token = retry_on_change(&call.app, || exchange.sign_id_token(&call)).await?;
-        let scopes: Vec<&str> = [OPENID].into_iter().chain(exchange.scopes.iter().map(String::as_str)).collect();
+        let scopes: Vec<&str> = [OPENID]
+            .into_iter()
+            .chain(exchange.scopes.iter().map(String::as_str))
+            .collect();
         let response = TokenResponse {
             access_token: &exchange.access_token,
             expires_in: exchange.client.client.access_token_ttl_s,
@@ -109,7 +145,10 @@ async fn token(call: PublicCall, name: PathParameter, headers: HeaderMap, body: 
             scope: &scopes.join(" "),
             token_type: "Bearer",
         };
-        Ok(ApiResponse::json(StatusCode::OK, &response))
+        Ok(ApiResponse::json_bytes(
+            StatusCode::OK,
+            plaintext::json(&response),
+        ))
     };
     let result = issue_tokens.await;
     count_request("token", &result);
@@ -129,17 +168,24 @@ fn required(fields: &Fields, field: Field) -> Result<Text, EndpointError> {
 
 impl ClientCredentials {
     fn read(headers: &HeaderMap, fields: &Fields) -> Result<Self, EndpointError> {
-        let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
+        let authorization = headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.to_str().ok()?.split_once(' '));
         let secret = optional(fields, CLIENT_SECRET)?;
-        let Some((_, encoded)) = authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic")) else {
-            return Ok(Self { id: required(fields, CLIENT_ID)?, secret: secret.unwrap_or_default() });
+        let Some((_, encoded)) = authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
+        else {
+            return Ok(Self {
+                id: required(fields, CLIENT_ID)?,
+                secret: secret.unwrap_or_default(),
+            });
         };
         let malformed = || ErrorCode::InvalidClient.because("the Authorization header is malformed");
         let credentials = Self::from_basic(encoded.trim()).ok_or_else(malformed)?;
         // Some libraries send both forms.
         let has_other_id = optional(fields, CLIENT_ID)?.is_some_and(|id| id != credentials.id);
         if has_other_id || secret.is_some_and(|secret| secret != credentials.secret) {
-            return Err(ErrorCode::InvalidRequest.because("the header and the body have different client credentials"));
+            return Err(ErrorCode::InvalidRequest
+                .because("the header and the body have different client credentials"));
         }
         Ok(credentials)
     }
@@ -148,8 +194,15 @@ impl ClientCredentials {
     fn from_basic(encoded: &str) -> Option<Self> {
         let bytes = Zeroizing::new(STANDARD.decode(encoded).ok()?);
         let (id, secret) = str::from_utf8(&bytes).ok()?.split_once(':')?;
-        let decode = |text| Some(Zeroizing::new(percent_decode_str(text).decode_utf8().ok()?.into_owned()));
-        Some(Self { id: decode(id)?, secret: decode(secret)? })
+        let decode = |text| {
+            Some(Zeroizing::new(
+                percent_decode_str(text).decode_utf8().ok()?.into_owned(),
+            ))
+        };
+        Some(Self {
+            id: decode(id)?,
+            secret: decode(secret)?,
+        })
     }
 
     fn authenticates(&self, client: &Client) -> bool {
@@ -170,11 +223,19 @@ impl TokenRequest<'_> {
         if required(&self.fields, GRANT_TYPE)?.as_str() != "authorization_code" {
             return Err(ErrorCode::UnsupportedGrantType.because("grant_type must be authorization_code"));
         }
-        let (code, redirect_uri) = (required(&self.fields, CODE)?, required(&self.fields, REDIRECT_URI)?);
+        let (code, redirect_uri) = (
+            required(&self.fields, CODE)?,
+            required(&self.fields, REDIRECT_URI)?,
+        );
         let key = signing_key(call, &client.client).await?;
 
         let selector = LeaseSelector::Bearer(code.as_bytes());
-        let code_lease = call.app.leases.find::<AuthorizationCode>(call.namespace_path(), selector, now_ms, call.deadline());
+        let code_lease = call.app.leases.find::<AuthorizationCode>(
+            call.namespace_path(),
+            selector,
+            now_ms,
+            call.deadline(),
+        );
         let is_own = |lease: &Lease<AuthorizationCode>| {
             let sign_in = &lease.content.sign_in;
             sign_in.client_id == client.client.id && sign_in.provider == self.provider_name
@@ -182,9 +243,16 @@ impl TokenRequest<'_> {
         let Some(code_lease) = code_lease.await?.filter(is_own) else {
             self.revoke_access_token_for(&code, &client, now_ms).await?;
             let reason = "the authorization code is invalid, has expired, was used, or belongs to another client or provider";
-            return Err(self.deny(Some(&client), ErrorCode::InvalidGrant.because(reason)).await);
+            return Err(self
+                .deny(Some(&client), ErrorCode::InvalidGrant.because(reason))
+                .await);
         };
-        let AuthorizationCode { sign_in, nonce, auth_time_s, .. } = &*code_lease.content;
+        let AuthorizationCode {
+            sign_in,
+            nonce,
+            auth_time_s,
+            ..
+        } = &*code_lease.content;
         let caller = sign_in.client_caller(&call.caller, &call.address.namespace);
         let access = match self.check_code(&code_lease.content, &redirect_uri, &client.client) {
             Ok(()) => {
@@ -198,8 +266,18 @@ impl TokenRequest<'_> {
             // A code gets one attempt, so a verifier cannot be guessed.
             Err(error) => {
                 let mut command = AuditedCommand::new(call, &caller, Vec::new())?;
-                let detail = format!("{}, because its exchange was rejected", sign_in.describe("authorization code"));
-                command.add(Action::Revoke, &detail, Operation::Revoke { lease: code_lease.id, release: false });
+                let detail = format!(
+                    "{}, because its exchange was rejected",
+                    sign_in.describe("authorization code")
+                );
+                command.add(
+                    Action::Revoke,
+                    &detail,
+                    Operation::Revoke {
+                        lease: code_lease.id,
+                        release: false,
+                    },
+                );
                 command.propose(Action::Revoke).await?;
                 return Err(error);
             }
@@ -209,7 +287,17 @@ impl TokenRequest<'_> {
         let ttl_s = client.client.id_token_ttl_s.min(key.verification_ttl_ms() / 1000);
         let mut claims = access.claims(&records, now_s)?;
         let standard_claims: [(&str, Option<Value>); 7] = [
-            ("iss", Some(access.provider.urls(call, self.provider_name).await?.issuer.into())),
+            (
+                "iss",
+                Some(
+                    access
+                        .provider
+                        .urls(call, self.provider_name)
+                        .await?
+                        .issuer
+                        .into(),
+                ),
+            ),
             ("aud", Some(sign_in.client_id.as_str().into())),
             ("iat", Some(now_s.into())),
             ("exp", Some((now_s + ttl_s).into())),
@@ -217,7 +305,11 @@ impl TokenRequest<'_> {
             ("nonce", nonce.as_deref().map(Value::from)),
             ("auth_time", auth_time_s.map(Value::from)),
         ];
-        claims.extend(standard_claims.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        claims.extend(
+            standard_claims
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?))),
+        );
 
         let identifiers = grant::access_token_identifiers(&code);
         let ttl_ms = Some(client.client.access_token_ttl_s * 1000);
@@ -226,12 +318,25 @@ impl TokenRequest<'_> {
             lifetime_ms: ttl_ms,
             last_ms: ttl_ms,
             uses: None,
-            content: AccessToken { sign_in: sign_in.clone(), code_digest: digest(&code) },
+            content: AccessToken {
+                sign_in: sign_in.clone(),
+                code_digest: digest(&code),
+            },
         };
         let mut command = AuditedCommand::new(call, &caller, access.preconditions)?;
-        let redemption = Operation::Redeem { lease: code_lease.id, disclose: false };
-        command.add(Action::Redeem, &sign_in.describe("authorization code"), redemption);
-        let detail = format!("{} signed in to oidc client {}", sign_in.user_name, sign_in.client_name);
+        let redemption = Operation::Redeem {
+            lease: code_lease.id,
+            disclose: false,
+        };
+        command.add(
+            Action::Redeem,
+            &sign_in.describe("authorization code"),
+            redemption,
+        );
+        let detail = format!(
+            "{} signed in to oidc client {}",
+            sign_in.user_name, sign_in.client_name
+        );
         command.add_grant(Action::Login, &detail, &identifiers, &lease);
         command.propose(Action::Login).await?;
         grant::charge_quota(call, &identifiers, &lease.content);
@@ -251,18 +356,28 @@ impl TokenRequest<'_> {
         let provider = provider.ok_or_else(|| ErrorCode::InvalidRequest.because("provider not found"))?;
         let client = ClientIndex::of(records)?.get(&self.credentials.id);
         let reason = match &client {
-            Some(client) if self.credentials.authenticates(&client.client) => match provider.allows(&client.client.id) {
-                true => return Ok(client.clone()),
-                false => "client is not authorized to use the provider",
-            },
+            Some(client) if self.credentials.authenticates(&client.client) => {
+                match provider.allows(&client.client.id) {
+                    true => return Ok(client.clone()),
+                    false => "client is not authorized to use the provider",
+                }
+            }
             _ => "client failed to authenticate",
         };
-        Err(self.deny(client.as_ref(), ErrorCode::InvalidClient.because(reason)).await)
+        Err(self
+            .deny(client.as_ref(), ErrorCode::InvalidClient.because(reason))
+            .await)
     }
 
-    fn check_code(&self, code: &AuthorizationCode, redirect_uri: &str, client: &Client) -> Result<(), EndpointError> {
+    fn check_code(
+        &self,
+        code: &AuthorizationCode,
+        redirect_uri: &str,
+        client: &Client,
+    ) -> Result<(), EndpointError> {
         if code.redirect_uri != redirect_uri {
-            return Err(ErrorCode::InvalidGrant.because("redirect_uri does not match that of the authorization request"));
+            return Err(ErrorCode::InvalidGrant
+                .because("redirect_uri does not match that of the authorization request"));
         }
         // An import can make a client public after its code was issued.
         if client.client_type == ClientType::Public && code.challenge.is_none() {
@@ -273,20 +388,39 @@ impl TokenRequest<'_> {
     }
 
     /// A code that is presented again may have been stolen (RFC 6749, section 4.1.2).
-    async fn revoke_access_token_for(&self, code: &str, client: &NamedClient, now_ms: u64) -> Result<(), EndpointError> {
+    async fn revoke_access_token_for(
+        &self,
+        code: &str,
+        client: &NamedClient,
+        now_ms: u64,
+    ) -> Result<(), EndpointError> {
         let (call, selector) = (self.call, LeaseSelector::Handle(grant::access_token_handle(code)));
-        let lease = call.app.leases.find::<AccessToken>(call.namespace_path(), selector, now_ms, call.deadline());
+        let lease =
+            call.app
+                .leases
+                .find::<AccessToken>(call.namespace_path(), selector, now_ms, call.deadline());
         let is_for_code = |lease: &Lease<AccessToken>| {
-            lease.content.sign_in.client_id == client.client.id && has_digest(code, &lease.content.code_digest)
+            lease.content.sign_in.client_id == client.client.id
+                && has_digest(code, &lease.content.code_digest)
         };
         let Some(lease) = lease.await?.filter(is_for_code) else {
             return Ok(());
         };
         let sign_in = &lease.content.sign_in;
         let caller = sign_in.client_caller(&call.caller, &call.address.namespace);
-        let detail = format!("{}, because its code was used again", sign_in.describe("access token"));
+        let detail = format!(
+            "{}, because its code was used again",
+            sign_in.describe("access token")
+        );
         let mut command = AuditedCommand::new(call, &caller, Vec::new())?;
-        command.add(Action::Revoke, &detail, Operation::Revoke { lease: lease.id, release: false });
+        command.add(
+            Action::Revoke,
+            &detail,
+            Operation::Revoke {
+                lease: lease.id,
+                release: false,
+            },
+        );
         command.propose(Action::Revoke).await?;
         count_reused_code();
         Ok(())
@@ -309,15 +443,22 @@ impl Exchange {
         let mut claims = self.claims.clone();
         for (claim, credential) in [("at_hash", &self.access_token), ("c_hash", &self.code)] {
             let hash = key.algorithm().hash().digest(credential.as_bytes());
-            claims.insert(claim.to_owned(), URL_SAFE_NO_PAD.encode(&hash[..hash.len() / 2]).into());
+            claims.insert(
+                claim.to_owned(),
+                URL_SAFE_NO_PAD.encode(&hash[..hash.len() / 2]).into(),
+            );
         }
-        let request = SigningRequest { claims: &claims, description: self.description.clone(), preconditions: &[] };
+        let request = SigningRequest {
+            claims: &claims,
+            description: self.description.clone(),
+            preconditions: &[],
+        };
         Ok(key.sign(&call.app, &self.caller, request).await?)
     }
 }
 
 async fn signing_key(call: &PublicCall, client: &Client) -> Result<NamedKey, EndpointError> {
-    let key = keys::find(&call.app, &call.address.mounted, &client.key).await?;
+    let key = NamedKey::find(&call.app, &call.address.mounted, &client.key).await?;
     let key = key.filter(|key| key.allows(&client.id));
     key.ok_or_else(|| ErrorCode::InvalidClient.because("client is not authorized to use the key"))
 }

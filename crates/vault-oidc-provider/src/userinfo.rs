@@ -19,11 +19,12 @@ use http::{HeaderMap, StatusCode};
 use serde_json::{Map, Value};
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let route = RouteSpec::new("Returns the claims about the user of the access token in `Authorization: Bearer`.")
-        .read(Action::Info, userinfo)
-        .write(Action::Info, userinfo)
-        .with_options(RouteOptions::LOGIN)
-        .with_error_format(from_vault_error);
+    let route =
+        RouteSpec::new("Returns the claims about the user of the access token in `Authorization: Bearer`.")
+            .read(Action::Info, userinfo)
+            .write(Action::Info, userinfo)
+            .with_options(RouteOptions::LOGIN)
+            .with_error_format(from_vault_error);
     vec![("/identity/oidc/provider/{name}/userinfo", route)]
 }
 
@@ -36,14 +37,26 @@ async fn userinfo(call: PublicCall, name: PathParameter, headers: HeaderMap) -> 
     }
 }
 
-async fn claims(call: &PublicCall, provider_name: &str, headers: &HeaderMap) -> Result<Map<String, Value>, EndpointError> {
+async fn claims(
+    call: &PublicCall,
+    provider_name: &str,
+    headers: &HeaderMap,
+) -> Result<Map<String, Value>, EndpointError> {
     let bearer = api_key_auth::bearer(headers);
-    let bearer = bearer.ok_or_else(|| ErrorCode::InvalidToken.because("access token must be sent as a Bearer token"))?;
+    let bearer = bearer
+        .ok_or_else(|| ErrorCode::InvalidToken.because("access token must be sent as a Bearer token"))?;
     let (records, now_ms) = resource::current_records(call).await?;
     let selector = LeaseSelector::Bearer(bearer.as_bytes());
-    let lease = call.app.leases.find::<AccessToken>(call.namespace_path(), selector, now_ms, call.deadline());
-    let lease = lease.await?.filter(|lease| lease.content.sign_in.provider == provider_name);
-    let lease = lease.ok_or_else(|| ErrorCode::InvalidToken.because("the access token is invalid, has expired or was revoked"))?;
+    let lease = call
+        .app
+        .leases
+        .find::<AccessToken>(call.namespace_path(), selector, now_ms, call.deadline());
+    let lease = lease
+        .await?
+        .filter(|lease| lease.content.sign_in.provider == provider_name);
+    let lease = lease.ok_or_else(|| {
+        ErrorCode::InvalidToken.because("the access token is invalid, has expired or was revoked")
+    })?;
     let sign_in = &lease.content.sign_in;
     let access = Access::decide(call, (&records, now_ms), sign_in).await?;
     let access = access.map_err(|denial| match denial {
@@ -51,7 +64,13 @@ async fn claims(call: &PublicCall, provider_name: &str, headers: &HeaderMap) -> 
         _ => denial.to_error(ErrorCode::AccessDenied),
     })?;
     let claims = access.claims(&records, now_ms / 1000)?;
-    let (caller, detail) = (sign_in.client_caller(&call.caller, &call.address.namespace), sign_in.describe("userinfo"));
-    call.app.operations.look_at_records(&caller, &detail, call.deadline()).await?;
+    let (caller, detail) = (
+        sign_in.client_caller(&call.caller, &call.address.namespace),
+        sign_in.describe("userinfo"),
+    );
+    call.app
+        .operations
+        .look_at_records(&caller, &detail, call.deadline())
+        .await?;
     Ok(claims)
 }

@@ -40,6 +40,9 @@ export type Step =
   | { kind: "denied"; client: string; denial: OAuthError }
   | { kind: "redirecting" };
 
+/** The redirect URI is valid, even if the rest of the request is not. */
+type CheckResponse = { client: string } | ({ client: string } & OAuthError);
+
 interface Progress {
   isLoggedIn: boolean;
   isConfirmed: boolean;
@@ -47,10 +50,10 @@ interface Progress {
 
 export async function nextStep({ isLoggedIn, isConfirmed }: Progress, signal: AbortSignal): Promise<Step> {
   const parameters = readParameters();
-  const check = await callProvider<{ client: string }>("check", { body: parameters, isAnonymous: true, signal });
+  const check = await callProvider<CheckResponse>("check", { body: parameters, isAnonymous: true, signal });
   if (!("client" in check)) return { kind: "invalid", reason: check.error_description };
   const { client } = check;
-  if ("error" in check) return returnError(check as OAuthError);
+  if ("error" in check) return returnError(check);
 
   const prompts = parameters.prompt?.split(" ") ?? [];
   const isSilent = prompts.includes("none");
