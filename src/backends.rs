@@ -8,6 +8,7 @@ pub(crate) static BACKENDS: Backends = Backends(&[
     &conclave_vault_sys::BACKEND,
     &conclave_vault::identity::BACKEND,
     &conclave_vault_identity_tokens::BACKEND,
+    &conclave_vault_oidc_provider::BACKEND,
     &conclave_vault::tokens::BACKEND,
     &conclave_vault_kv::V1,
     &conclave_vault_kv::V2,
