@@ -57,7 +57,15 @@ impl AwsCredentials {
     /// Credentials that are this access key. The copy of the secret is wiped when they are dropped.
     pub fn from_key(key_id: &str, secret_key: &str) -> Self {
         Self {
-            provider: Arc::new(StoredKey::new(key_id, secret_key)),
+            provider: Arc::new(StoredKey::new(key_id, secret_key, None)),
+            file: None,
+        }
+    }
+
+    /// Like [`Self::from_key`], for temporary credentials. They are not refreshed.
+    pub fn from_session(key_id: &str, secret_key: &str, token: &str) -> Self {
+        Self {
+            provider: Arc::new(StoredKey::new(key_id, secret_key, Some(token))),
             file: None,
         }
     }

@@ -7,11 +7,11 @@ use zeroize::Zeroize;
 pub(super) struct StoredKey(Arc<AwsCredential>);
 
 impl StoredKey {
-    pub(super) fn new(key_id: &str, secret_key: &str) -> Self {
+    pub(super) fn new(key_id: &str, secret_key: &str, token: Option<&str>) -> Self {
         Self(Arc::new(AwsCredential {
             key_id: key_id.to_owned(),
             secret_key: secret_key.to_owned(),
-            token: None,
+            token: token.map(str::to_owned),
         }))
     }
 }
@@ -30,6 +30,7 @@ impl Drop for StoredKey {
         // A signer borrows the provider for as long as it has the credential, so this is the last reference.
         if let Some(credential) = Arc::get_mut(&mut self.0) {
             credential.secret_key.zeroize();
+            credential.token.zeroize();
         }
     }
 }

@@ -4,12 +4,11 @@
 //! whose names match the template are examined, with one call each. A report that runs out of time can be continued.
 
 use crate::{
-    client::{AwsClient, AwsError, IamUser},
-    errors::target_error,
     names::{self, NameKind},
-    root::{AWS_TIMEOUT, CONNECTION_NAME, Root},
+    root::{CONNECTION_NAME, Root},
     users::MOUNT_TAG,
 };
+use conclave_aws_client::{AwsClient, AwsError, IamUser, target_error, mount::AWS_TIMEOUT};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_effects::{pause, reports};

@@ -2,8 +2,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `client` | the calls to IAM and STS |
-//! | `root` | the mount's own key, and its rotation |
+//! | `root` | `config/root` |
 //! | `lease_settings` | `config/lease` |
 //! | `roles` | roles |
 //! | `credentials` | `creds` and `sts` |
@@ -11,19 +10,16 @@
 //! | `leftovers` | users without a lease |
 //! | `names` | names from the template |
 //! | `access` | the requests of the `access` report |
-//! | `errors` | how AWS's failures are reported |
 //!
 //! `conclave-effects` stores the leases, ensures that each user is deleted, and reports who obtained it.
 //!
-//! May depend on `conclave-effects`, `conclave-object-storage`, `conclave-vault` and the crates below them, never on another
+//! May depend on `conclave-aws-client`, `conclave-effects`, `conclave-vault` and the crates below them, never on another
 //! secrets engine or auth method.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod access;
-mod client;
 mod credentials;
-mod errors;
 mod lease_settings;
 mod leftovers;
 mod names;
@@ -36,8 +32,6 @@ use conclave_effects::reports;
 use conclave_service::mounts::{Engine, EngineType};
 use conclave_vault::{backend::Backend, routes::RouteSpec};
 
-// Vault also has an auth method named `aws`. Stored names and route prefixes are shared by both kinds of backend, so that one
-// would be stored under another name, such as `aws-auth`.
 static TYPE: EngineType = EngineType {
     name: "aws",
     is_login: false,

@@ -9,13 +9,13 @@ mod request;
 mod sessions;
 
 use crate::{
-    client::{AwsClient, SecretText},
     lease_settings::LeaseSettings,
     names::{self, NameKind},
     roles::{self, CredentialType, Role},
     root::{CONNECTION_NAME, Root},
     users::{UserPlan, effect_details},
 };
+use conclave_aws_client::{AwsClient, SecretText};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::Get;
 use conclave_effects::{Creation, NewEffect, Ttls, pause};

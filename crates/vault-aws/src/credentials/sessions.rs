@@ -2,11 +2,10 @@
 
 use super::Issuance;
 use crate::{
-    client::{AwsClient, SecretText, SessionPolicies},
-    errors::target_error,
     names::NameKind,
     roles::{CredentialType, Role},
 };
+use conclave_aws_client::{AwsClient, SecretText, SessionPolicies, target_error};
 use conclave_api::ApiResponse;
 use conclave_vault::{
     errors::{VaultError, invalid},

@@ -17,16 +17,16 @@ const IAM_REGIONS: [(&str, &str); 7] = [
     ("us-isof-", "us-isof-south-1"),
 ];
 
-pub(crate) struct Endpoint {
-    pub(crate) url: Url,
-    pub(super) region: String,
-    pub(super) service: &'static str,
-    pub(super) api_version: &'static str,
+pub struct Endpoint {
+    pub url: Url,
+    pub(crate) region: String,
+    pub(crate) service: &'static str,
+    pub(crate) api_version: &'static str,
 }
 
 impl Endpoint {
     /// IAM in the partition of `region`. Empty arguments select the defaults.
-    pub(crate) fn iam(custom_url: &str, region: &str) -> Result<Self, &'static str> {
+    pub fn iam(custom_url: &str, region: &str) -> Result<Self, &'static str> {
         let partition = IAM_REGIONS.iter().find(|(prefix, _)| region.starts_with(prefix));
         let region = partition.map_or(DEFAULT_REGION, |(_, region)| region);
         let url = match (custom_url, region) {
@@ -44,7 +44,7 @@ impl Endpoint {
     }
 
     /// STS in a region. Empty arguments select the defaults.
-    pub(crate) fn sts(custom_url: &str, region: &str) -> Result<Self, &'static str> {
+    pub fn sts(custom_url: &str, region: &str) -> Result<Self, &'static str> {
         let region = if region.is_empty() { DEFAULT_REGION } else { region };
         let url = match custom_url {
             "" if is_aws_region(region) => service_url("sts", region),
@@ -61,7 +61,7 @@ impl Endpoint {
 }
 
 /// Whether a name has the form of AWS's regions. With another, such as `s3`, the default URL could be someone's bucket.
-fn is_aws_region(region: &str) -> bool {
+pub fn is_aws_region(region: &str) -> bool {
     let is_word = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_lowercase());
     match region.split('-').collect::<Vec<_>>().as_slice() {
         [words @ .., number] => {

@@ -1,10 +1,10 @@
-//! Reads and writes `config/root`.
+//! Reads and writes a mount's configuration.
 
 use super::{
-    Root, RootSecrets, key_name,
-    settings::{RootSettings, RotationState, SETTINGS},
+    MountIdentity, Secrets, key_name,
+    settings::{ClientSettings, MountSettings, RotationState, render},
 };
-use crate::client::SecretText;
+use crate::SecretText;
 use conclave_api::{ApiResponse, AppState};
 use conclave_connector::ConnectError;
 use conclave_service::operations::OperationError;
@@ -23,21 +23,9 @@ use tokio::time::Instant;
 
 const SECRET_KEY_BYTES_MAX: usize = 1024;
 
-pub(super) fn fields() -> Vec<Field> {
-    let mut fields = SETTINGS.fields();
-    fields.insert(
-        1,
-        field(
-            "secret_key",
-            Kind::Text,
-            "The access key's secret. It cannot be read.",
-        )
-        .secret(),
-    );
-    fields
-}
+pub const SECRET_KEY_FIELD: Field = field("secret_key", Kind::Text, "The access key's secret. It cannot be read.").secret();
 
-pub(super) fn exists<'a>(
+pub fn exists<'a, S: MountSettings>(
     app: &'a AppState,
     target: &'a RequestTarget,
     deadline: Instant,
@@ -46,7 +34,7 @@ pub(super) fn exists<'a>(
         let Some(mount) = &target.mounted else {
             return Ok(false);
         };
-        let (caller, name) = (app.operations.job_caller(), key_name(mount));
+        let (caller, name) = (app.operations.job_caller(), key_name::<S>(mount));
         Ok(app
             .operations
             .current_key(&caller, &name, deadline)
@@ -55,40 +43,44 @@ pub(super) fn exists<'a>(
     })
 }
 
-pub(super) async fn read(call: Call) -> Result<ApiResponse, VaultError> {
-    let name = key_name(&call.address.mounted);
+pub async fn read<S: MountSettings>(call: Call) -> Result<ApiResponse, VaultError> {
+    let name = key_name::<S>(&call.address.mounted);
     let key = call
         .app
         .operations
         .read_key(&call.caller, &name, call.deadline())
         .await?;
-    let settings = key
-        .ok_or(VaultError::Nothing)?
-        .record
-        .settings::<RootSettings>()?;
-    let warning = settings.rotation.remainder();
+    let key = key.ok_or(VaultError::Nothing)?;
+    let identity = MountIdentity::<S> {
+        app: &call.app,
+        caller: &call.caller,
+        mount: &call.address.mounted,
+        settings: key.record.settings()?,
+        key: Some(key),
+    };
+    let warning = identity.settings.client().rotation.remainder();
     let warning = warning
         .map(|remainder| format!("a rotation has not finished: {remainder}; repeat config/rotate-root"));
     Ok(envelope::ok_with_warnings(
         &call.caller,
-        &settings.render(),
+        &render(&*identity.settings, identity.has_credentials()),
         warning.as_slice(),
     ))
 }
 
-pub(super) async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+pub async fn write<S: MountSettings>(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let request = Fields::read(&body)?;
-    let mut warnings = retry_on_change(&call.app, || try_write(&call, &request)).await?;
-    warnings.extend(request.warnings(&fields()));
+    let mut warnings = retry_on_change(&call.app, || try_write::<S>(&call, &request)).await?;
+    warnings.extend(request.warnings(&S::fields()));
     Ok(envelope::no_content(&call.caller, &warnings))
 }
 
 /// Merges a request into the current settings, and returns warnings.
-async fn try_write(call: &Call, request: &Fields) -> Result<Vec<String>, VaultError> {
-    let root = Root::for_call(call).await?;
-    let (old_settings, mut settings) = (&*root.settings, RootSettings::clone(&root.settings));
-    SETTINGS.update(&mut settings, request)?;
-    settings.validate()?;
+async fn try_write<S: MountSettings>(call: &Call, request: &Fields) -> Result<Vec<String>, VaultError> {
+    let identity = MountIdentity::<S>::for_call(call).await?;
+    let mut mount_settings = S::clone(&identity.settings);
+    let mut warnings = mount_settings.update(request)?;
+    let (old_settings, settings) = (identity.settings.client(), mount_settings.client_mut());
 
     let is_same_key = settings.access_key == old_settings.access_key;
     let secret_key = match (parse_secret_key(request)?, settings.access_key.is_empty()) {
@@ -96,11 +88,10 @@ async fn try_write(call: &Call, request: &Fields) -> Result<Vec<String>, VaultEr
         (None, true) => Some(SecretText::default()),
         (secret_key, false) => secret_key,
     };
-    let mut warnings = Vec::new();
     match &secret_key {
         Some(secret_key) => {
             settings.has_secret_key = !secret_key.0.is_empty();
-            warnings.extend(abandon_rotation(&mut settings, is_same_key));
+            warnings.extend(abandon_rotation(settings, is_same_key));
         }
         None if !old_settings.has_secret_key => {}
         None if !is_same_key => {
@@ -109,15 +100,15 @@ async fn try_write(call: &Call, request: &Fields) -> Result<Vec<String>, VaultEr
                 "a different key needs its secret_key",
             ));
         }
-        None => check_endpoints_unchanged(call, old_settings, &settings)?,
+        None => check_endpoints_unchanged(call, old_settings, settings)?,
     }
-    check_addresses(&root, &settings).await?;
+    check_addresses(&identity, settings).await?;
 
-    let secrets = secret_key.map(|secret_key| RootSecrets {
+    let secrets = secret_key.map(|secret_key| Secrets {
         secret_key,
         staged_key: None,
     });
-    root.store("AWS configuration written", &settings, secrets.as_ref())
+    identity.store("AWS configuration written", &mount_settings, secrets.as_ref())
         .await?;
     Ok(warnings)
 }
@@ -134,7 +125,7 @@ fn parse_secret_key(request: &Fields) -> Result<Option<SecretText>, VaultError> 
 }
 
 /// Ends an unfinished rotation, whose staged secret a new one replaces. Returns a warning if that leaves a key at AWS.
-fn abandon_rotation(settings: &mut RootSettings, is_same_key: bool) -> Option<String> {
+fn abandon_rotation(settings: &mut ClientSettings, is_same_key: bool) -> Option<String> {
     if is_same_key {
         if let RotationState::Staged(id) = &settings.rotation {
             settings.rotation = RotationState::Retired(id.clone());
@@ -154,8 +145,8 @@ fn abandon_rotation(settings: &mut RootSettings, is_same_key: bool) -> Option<St
 /// A new endpoint receives signed requests, which it could forward to AWS to obtain credentials.
 fn check_endpoints_unchanged(
     call: &Call,
-    old_settings: &RootSettings,
-    settings: &RootSettings,
+    old_settings: &ClientSettings,
+    settings: &ClientSettings,
 ) -> Result<(), VaultError> {
     let is_unchanged = settings.iam_endpoint == old_settings.iam_endpoint
         && settings.sts_endpoint == old_settings.sts_endpoint;
@@ -168,18 +159,18 @@ fn check_endpoints_unchanged(
 }
 
 /// Rejects a new endpoint that the node would refuse to connect to. It does not connect.
-async fn check_addresses(root: &Root<'_>, settings: &RootSettings) -> Result<(), VaultError> {
+async fn check_addresses<S: MountSettings>(identity: &MountIdentity<'_, S>, settings: &ClientSettings) -> Result<(), VaultError> {
     let endpoints = [
         (
             "iam_endpoint",
             &settings.iam_endpoint,
-            &root.settings.iam_endpoint,
+            &identity.settings.client().iam_endpoint,
             settings.iam()?,
         ),
         (
             "sts_endpoint",
             &settings.sts_endpoint,
-            &root.settings.sts_endpoint,
+            &identity.settings.client().sts_endpoint,
             settings.sts()?,
         ),
     ];
@@ -188,7 +179,7 @@ async fn check_addresses(root: &Root<'_>, settings: &RootSettings) -> Result<(),
             continue;
         }
         // A name that does not resolve yet is accepted. Every connection is checked again.
-        if let Err(error @ ConnectError::Denied { .. }) = root
+        if let Err(error @ ConnectError::Denied { .. }) = identity
             .connector()?
             .resolve(endpoint.url.host_str().unwrap_or_default())
             .await

@@ -1,27 +1,62 @@
 //! The actions of STS.
 
-use super::{AccessKey, AwsClient, AwsError, Query, SecretText};
+use crate::{AccessKey, AwsClient, AwsError, Endpoint, SecretText, client::{Query, describe_failure, parse_response}};
+use bytes::Bytes;
+use conclave_connector::HttpClient;
+use tokio::time::Instant;
 use jiff::Timestamp;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Temporary credentials. They cannot be revoked.
-pub(crate) struct Session {
-    pub(crate) key: AccessKey,
-    pub(crate) token: SecretText,
-    pub(crate) expiration: Timestamp,
+pub struct Session {
+    pub key: AccessKey,
+    pub token: SecretText,
+    pub expiration: Timestamp,
     /// The ARN of an assumed role's session.
-    pub(crate) arn: Option<String>,
+    pub arn: Option<String>,
+}
+
+/// Who signed a `GetCallerIdentity` request.
+pub struct CallerIdentity {
+    pub arn: String,
+    pub account: String,
+    /// The unique ID. That of a role is followed by a colon and the session's name.
+    pub user_id: String,
+}
+
+impl CallerIdentity {
+    const ACTION: &str = "GetCallerIdentity";
+    /// AWS's has under 1 KiB, and its errors a few.
+    const RESPONSE_BYTES_MAX: usize = 16 << 10;
+
+    /// Sends a request that someone else has signed, once. The caller must have checked that it is for this action.
+    pub async fn from_signed_request(
+        http: &HttpClient,
+        endpoint: &Endpoint,
+        request: http::Request<Bytes>,
+        deadline: Instant,
+    ) -> Result<Self, AwsError> {
+        let response = http.send(request, Self::RESPONSE_BYTES_MAX, deadline).await;
+        let response = response.map_err(|error| AwsError::Unavailable(describe_failure(endpoint, Self::ACTION, &error.to_string())))?;
+        let result = parse_response(endpoint, Self::ACTION, &response)?;
+        Ok(Self {
+            arn: result.only_text("Arn")?.to_owned(),
+            account: result.only_text("Account")?.to_owned(),
+            user_id: result.only_text("UserId")?.to_owned(),
+        })
+    }
 }
 
 /// The policies that limit a session.
-pub(crate) struct SessionPolicies {
+#[derive(Default)]
+pub struct SessionPolicies {
     /// Empty if there is none.
-    pub(crate) document: String,
-    pub(crate) arns: Vec<String>,
+    pub document: String,
+    pub arns: Vec<String>,
 }
 
 impl SessionPolicies {
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.document.is_empty() && self.arns.is_empty()
     }
 
@@ -34,12 +69,12 @@ impl SessionPolicies {
 }
 
 impl AwsClient {
-    pub(crate) async fn caller_arn(&self) -> Result<String, AwsError> {
+    pub async fn caller_arn(&self) -> Result<String, AwsError> {
         let result = self.call(&self.sts, &Query::new("GetCallerIdentity")).await?;
         Ok(result.text("Arn")?.to_owned())
     }
 
-    pub(crate) async fn assume_role(
+    pub async fn assume_role(
         &self,
         (role_arn, session_name): (&str, &str),
         external_id: &str,
@@ -55,7 +90,7 @@ impl AwsClient {
         self.session(policies.add_to(query), ttl).await
     }
 
-    pub(crate) async fn federation_token(
+    pub async fn federation_token(
         &self,
         name: &str,
         policies: &SessionPolicies,
@@ -65,7 +100,7 @@ impl AwsClient {
         self.session(policies.add_to(query), ttl).await
     }
 
-    pub(crate) async fn session_token(
+    pub async fn session_token(
         &self,
         mfa_serial_number: &str,
         mfa_code: &str,

@@ -1,10 +1,10 @@
 //! Reports AWS's failures as 424, because clients would retry a 5xx on another node.
 
-use crate::client::AwsError;
+use crate::AwsError;
 use conclave_effects::Failure;
 use conclave_vault::errors::VaultError;
 
-pub(crate) fn target_error(message: String) -> VaultError {
+pub fn target_error(message: String) -> VaultError {
     VaultError::FailedDependency(message)
 }
 

@@ -1,6 +1,6 @@
 //! The actions of IAM.
 
-use super::{AccessKey, AwsClient, AwsError, NO_SUCH_ENTITY, Query, SecretText, xml::Element};
+use crate::{AccessKey, AwsClient, AwsError, NO_SUCH_ENTITY, SecretText, client::Query, xml::Element};
 use percent_encoding::percent_decode_str;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,19 +9,34 @@ const PAGES_MAX: usize = 200;
 /// How long a call waits for a user that was just created to become visible.
 const NEW_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) struct IamUser {
+pub struct IamUser {
     /// Empty for the root user of an account.
-    pub(crate) name: String,
-    pub(crate) arn: String,
-    pub(crate) tags: BTreeMap<String, String>,
+    pub name: String,
+    pub arn: String,
+    pub tags: BTreeMap<String, String>,
+}
+
+/// What can have credentials in IAM.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PrincipalKind {
+    User,
+    Role,
+}
+
+/// What identifies a user or role.
+pub struct IamIdentity {
+    /// It includes the path.
+    pub arn: String,
+    /// A principal that is deleted and created again has another one.
+    pub unique_id: String,
 }
 
 /// A user to create. Empty strings select the defaults.
-pub(crate) struct NewUser<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) path: &'a str,
-    pub(crate) permissions_boundary_arn: &'a str,
-    pub(crate) tags: BTreeMap<String, String>,
+pub struct NewUser<'a> {
+    pub name: &'a str,
+    pub path: &'a str,
+    pub permissions_boundary_arn: &'a str,
+    pub tags: BTreeMap<String, String>,
 }
 
 /// One kind of item that blocks `DeleteUser`.
@@ -94,7 +109,7 @@ const OTHER_ATTACHMENTS: [Attachment; 4] = [
 ];
 
 impl AccessKey {
-    pub(super) fn from_element(result: &Element, name: &str) -> Result<Self, AwsError> {
+    pub(crate) fn from_element(result: &Element, name: &str) -> Result<Self, AwsError> {
         Ok(Self {
             id: result.text(&format!("{name}/AccessKeyId"))?.to_owned(),
             secret: SecretText(result.text(&format!("{name}/SecretAccessKey"))?.to_owned()),
@@ -113,16 +128,32 @@ fn for_user(action: &'static str, username: &str) -> Query {
 
 impl AwsClient {
     /// The user that the credentials belong to.
-    pub(crate) async fn own_user(&self) -> Result<IamUser, AwsError> {
+    pub async fn own_user(&self) -> Result<IamUser, AwsError> {
         self.get_user(Query::new("GetUser")).await
     }
 
     /// `None`: the user does not exist, or is too new to be visible.
-    pub(crate) async fn user(&self, username: &str) -> Result<Option<IamUser>, AwsError> {
+    pub async fn user(&self, username: &str) -> Result<Option<IamUser>, AwsError> {
         match self.get_user(for_user("GetUser", username)).await {
             Err(error) if error.has_code(NO_SUCH_ENTITY) => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    /// Looks up a user or role of the credentials' account. `None`: it does not exist, or is too new to be visible.
+    pub async fn principal(&self, kind: PrincipalKind, name: &str) -> Result<Option<IamIdentity>, AwsError> {
+        let (query, arn_path, id_path) = match kind {
+            PrincipalKind::User => (for_user("GetUser", name), "User/Arn", "User/UserId"),
+            PrincipalKind::Role => (Query::new("GetRole").with("RoleName", name), "Role/Arn", "Role/RoleId"),
+        };
+        let result = match self.call(&self.iam, &query).await {
+            Err(error) if error.has_code(NO_SUCH_ENTITY) => return Ok(None),
+            result => result?,
+        };
+        Ok(Some(IamIdentity {
+            arn: result.text(arn_path)?.to_owned(),
+            unique_id: result.text(id_path)?.to_owned(),
+        }))
     }
 
     async fn get_user(&self, query: Query) -> Result<IamUser, AwsError> {
@@ -136,7 +167,7 @@ impl AwsClient {
         })
     }
 
-    pub(crate) async fn usernames(&self) -> Result<Vec<String>, AwsError> {
+    pub async fn usernames(&self) -> Result<Vec<String>, AwsError> {
         self.list(
             Query::new("ListUsers").with("MaxItems", "1000"),
             "Users",
@@ -146,7 +177,7 @@ impl AwsClient {
     }
 
     /// Creates a user together with its tags. `EntityAlreadyExists` can be the result of this call's own first attempt.
-    pub(crate) async fn create_user(&self, user: &NewUser<'_>) -> Result<(), AwsError> {
+    pub async fn create_user(&self, user: &NewUser<'_>) -> Result<(), AwsError> {
         let query = for_user("CreateUser", user.name)
             .with("Path", user.path)
             .with("PermissionsBoundary", user.permissions_boundary_arn)
@@ -154,13 +185,13 @@ impl AwsClient {
         self.call(&self.iam, &query).await.map(drop)
     }
 
-    pub(crate) async fn attach_policy(&self, username: &str, arn: &str) -> Result<(), AwsError> {
+    pub async fn attach_policy(&self, username: &str, arn: &str) -> Result<(), AwsError> {
         self.call_for_new_user(for_user("AttachUserPolicy", username).with("PolicyArn", arn))
             .await
             .map(drop)
     }
 
-    pub(crate) async fn put_policy(
+    pub async fn put_policy(
         &self,
         username: &str,
         name: &str,
@@ -172,14 +203,14 @@ impl AwsClient {
         self.call_for_new_user(query).await.map(drop)
     }
 
-    pub(crate) async fn add_to_group(&self, username: &str, group: &str) -> Result<(), AwsError> {
+    pub async fn add_to_group(&self, username: &str, group: &str) -> Result<(), AwsError> {
         self.call_for_new_user(for_user("AddUserToGroup", username).with("GroupName", group))
             .await
             .map(drop)
     }
 
     /// Creates a key. A lost response is not retried, because a user can have only two keys.
-    pub(crate) async fn create_access_key(&self, username: &str) -> Result<AccessKey, AwsError> {
+    pub async fn create_access_key(&self, username: &str) -> Result<AccessKey, AwsError> {
         let query = Query {
             is_repeatable: false,
             ..for_user("CreateAccessKey", username)
@@ -187,18 +218,18 @@ impl AwsClient {
         AccessKey::from_element(&self.call_for_new_user(query).await?, "AccessKey")
     }
 
-    pub(crate) async fn access_key_ids(&self, username: &str) -> Result<Vec<String>, AwsError> {
+    pub async fn access_key_ids(&self, username: &str) -> Result<Vec<String>, AwsError> {
         self.list_attachments(username, &ACCESS_KEYS).await
     }
 
     /// Deletes a key, if it exists.
-    pub(crate) async fn delete_access_key(&self, username: &str, id: &str) -> Result<(), AwsError> {
+    pub async fn delete_access_key(&self, username: &str, id: &str) -> Result<(), AwsError> {
         self.remove(for_user("DeleteAccessKey", username).with("AccessKeyId", id))
             .await
     }
 
     /// Deletes a user and everything that would block that.
-    pub(crate) async fn delete_user(&self, username: &str) -> Result<(), AwsError> {
+    pub async fn delete_user(&self, username: &str) -> Result<(), AwsError> {
         for attachment in &OWN_ATTACHMENTS {
             self.remove_attachments(username, attachment).await?;
         }
@@ -229,13 +260,13 @@ impl AwsClient {
         }
     }
 
-    pub(crate) async fn group_policy_arns(&self, group: &str) -> Result<Vec<String>, AwsError> {
+    pub async fn group_policy_arns(&self, group: &str) -> Result<Vec<String>, AwsError> {
         let query = Query::new("ListAttachedGroupPolicies").with("GroupName", group);
         self.list(query, "AttachedPolicies", "PolicyArn").await
     }
 
     /// The inline policies of a group.
-    pub(crate) async fn group_policy_documents(&self, group: &str) -> Result<Vec<String>, AwsError> {
+    pub async fn group_policy_documents(&self, group: &str) -> Result<Vec<String>, AwsError> {
         let query = |action| Query::new(action).with("GroupName", group);
         let mut documents = Vec::new();
         for name in self.list(query("ListGroupPolicies"), "PolicyNames", "").await? {

@@ -1,6 +1,6 @@
 //! The XML of AWS's responses, as a tree whose text is wiped.
 
-use super::AwsError;
+use crate::AwsError;
 use quick_xml::{Reader, escape::unescape, events::Event};
 use zeroize::Zeroizing;
 
@@ -16,8 +16,9 @@ pub(crate) struct Element {
 }
 
 impl Element {
-    /// The root element. `None`: the document is malformed or incomplete.
-    pub(super) fn parse(document: &[u8]) -> Option<Self> {
+    /// The root element. `None`: the document is malformed or incomplete, or has anything else around that element.
+    /// Otherwise XML that a caller has had quoted in another format, such as JSON, would pass for a response.
+    pub(crate) fn parse(document: &[u8]) -> Option<Self> {
         let document = std::str::from_utf8(document).ok()?;
         let mut reader = Reader::from_str(document);
         reader.config_mut().expand_empty_elements = true;
@@ -42,16 +43,22 @@ impl Element {
                     }
                     match ancestors.last_mut() {
                         Some((parent, _)) => parent.children.push(element),
-                        None => return Some(element),
+                        None => {
+                            let rest = document.get(position(&reader)?..)?;
+                            return rest.trim().is_empty().then_some(element);
+                        }
                     }
                 }
                 Event::Start(_) | Event::DocType(_) | Event::Eof => return None,
+                Event::Decl(_) => {}
+                Event::Text(text) if text.iter().all(u8::is_ascii_whitespace) => {}
+                _ if ancestors.is_empty() => return None,
                 _ => {}
             }
         }
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
@@ -62,20 +69,36 @@ impl Element {
         })
     }
 
-    pub(super) fn optional_text(&self, path: &str) -> Option<&str> {
+    pub(crate) fn optional_text(&self, path: &str) -> Option<&str> {
         Some(self.find(path)?.text.as_str()).filter(|text| !text.is_empty())
     }
 
-    pub(super) fn text(&self, path: &str) -> Result<&str, AwsError> {
+    pub(crate) fn text(&self, path: &str) -> Result<&str, AwsError> {
         self.optional_text(path).ok_or_else(|| missing(path))
     }
 
+    /// The text of a child that must occur exactly once.
+    pub(crate) fn only_text(&self, name: &str) -> Result<&str, AwsError> {
+        match self.count(name) {
+            0 | 1 => self.text(name),
+            _ => Err(AwsError::OutcomeUnknown(format!("AWS's response has more than one {name}"))),
+        }
+    }
+
+    fn count(&self, name: &str) -> usize {
+        self.children.iter().filter(|child| child.name == name).count()
+    }
+
     /// The items of a list. AWS omits some empty lists.
-    pub(super) fn members(&self, path: &str) -> &[Self] {
+    pub(crate) fn members(&self, path: &str) -> &[Self] {
         self.find(path).map_or(&[], |list| &list.children)
     }
 
-    pub(super) fn into_child(self, name: &str) -> Option<Self> {
+    /// `None` unless there is exactly one child with this name.
+    pub(crate) fn into_child(self, name: &str) -> Option<Self> {
+        if self.count(name) > 1 {
+            return None;
+        }
         self.children.into_iter().find(|child| child.name == name)
     }
 }
@@ -86,7 +109,7 @@ fn missing(path: &str) -> AwsError {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::*;
 
     #[test]
     fn text_is_unescaped_and_empty_elements_have_none() {
@@ -101,7 +124,7 @@ mod tests {
     #[test]
     fn malformed_documents_are_rejected() {
         let deep = format!("{}{}", "<a>".repeat(100), "</a>".repeat(100));
-        for document in ["", "{}", "<a><b></a>", "<a><b/>", "<!DOCTYPE a><a/>", &deep] {
+        for document in ["", "{}", "<a><b></a>", "<a><b/>", "<!DOCTYPE a><a/>", &deep, r#"{"a": "<a/>"}"#, "text<a/>", "<a/><a/>"] {
             assert!(Element::parse(document.as_bytes()).is_none(), "{document}");
         }
     }

@@ -1,18 +1,15 @@
 //! Rotates the mount's access key.
 //!
 //! Invariant: a key is deleted only after another one has worked and has been committed as the active key, or if it can
-//! never become active. Each step is committed on the condition that `config/root` has not changed, so a rotation can be
+//! never become active. Each step is committed on the condition that the configuration has not changed, so a rotation can be
 //! interrupted anywhere, run concurrently, and be repeated. A key that the mount never stored is not deleted by a later
 //! rotation, because someone else may have created it.
 
 use super::{
-    Root, RootSecrets,
-    settings::{RootSettings, RotationState},
+    MountIdentity, Secrets,
+    settings::{ClientSettings, MountSettings, RotationState},
 };
-use crate::{
-    client::{AccessKey, AwsClient, AwsError},
-    errors::target_error,
-};
+use crate::{AccessKey, AwsClient, AwsError, target_error};
 use conclave_api::ApiResponse;
 use conclave_effects::pause;
 use conclave_service::operations::OperationError;
@@ -31,10 +28,10 @@ const NEW_KEY_TIMEOUT: Duration = Duration::from_secs(15);
 const BACKUP_WARNING: &str =
     "earlier backups contain only the previous key, which is deleted; take a backup now";
 
-pub(super) async fn rotate(call: Call) -> Result<ApiResponse, VaultError> {
+pub async fn rotate<S: MountSettings>(call: Call) -> Result<ApiResponse, VaultError> {
     // A client that disconnects must not interrupt it between creating a key and storing it.
     let rotation = tokio::spawn(async move {
-        let access_key = run(&call).await?;
+        let access_key = run::<S>(&call).await?;
         Ok(envelope::ok_with_warnings(
             &call.caller,
             &json!({"access_key": access_key}),
@@ -46,13 +43,13 @@ pub(super) async fn rotate(call: Call) -> Result<ApiResponse, VaultError> {
 }
 
 /// Returns the ID of the new key.
-async fn run(call: &Call) -> Result<String, VaultError> {
-    let mut root = Root::for_call(call).await?;
-    if root.settings.access_key.is_empty() {
-        return Err(invalid("config/root has no access key to rotate"));
+async fn run<S: MountSettings>(call: &Call) -> Result<String, VaultError> {
+    let mut identity = MountIdentity::<S>::for_call(call).await?;
+    if identity.settings.client().access_key.is_empty() {
+        return Err(invalid(format!("{} has no access key to rotate", S::PATH)));
     }
     pause::check(&call.app).await?;
-    let client = root.client(OPERATION).await?;
+    let client = identity.client(OPERATION).await?;
     let username = client.own_user().await?.name;
     if username.is_empty() {
         return Err(invalid(
@@ -60,18 +57,18 @@ async fn run(call: &Call) -> Result<String, VaultError> {
         ));
     }
     let mut key_ids = client.access_key_ids(&username).await?;
-    if let RotationState::Retired(id) = root.settings.rotation.clone() {
-        root = delete_retired_key(root, &client, &username, &id).await?;
+    if let RotationState::Retired(id) = identity.settings.client().rotation.clone() {
+        identity = delete_retired_key(identity, &client, &username, &id).await?;
         key_ids.retain(|key_id| *key_id != id);
     }
     // A staged key that someone has deleted at AWS is replaced.
-    let staged_key = root.secrets(OPERATION).await?.staged_key.clone();
+    let staged_key = identity.secrets(OPERATION).await?.staged_key.clone();
     let new_key = match staged_key.filter(|key| key_ids.contains(&key.id)) {
         Some(key) => key,
         None => {
-            check_free_slot(&root.settings, &username, &key_ids)?;
+            check_free_slot(identity.settings.client(), &username, &key_ids)?;
             let key;
-            (root, key) = create_and_stage(root, &client, &username).await?;
+            (identity, key) = create_and_stage(identity, &client, &username).await?;
             key
         }
     };
@@ -83,20 +80,20 @@ async fn run(call: &Call) -> Result<String, VaultError> {
         target_error(format!("the new key {id} does not work yet, so the previous one stays in use; repeat the rotation: {error}"))
     })?;
 
-    let old_id = root.settings.access_key.clone();
-    let mut settings = RootSettings::clone(&root.settings);
-    (settings.access_key, settings.rotation) = (new_key.id.clone(), RotationState::Retired(old_id.clone()));
-    let secrets = RootSecrets {
+    let old_id = identity.settings.client().access_key.clone();
+    let mut settings = with_state(&identity, RotationState::Retired(old_id.clone()));
+    settings.client_mut().access_key = new_key.id.clone();
+    let secrets = Secrets {
         secret_key: new_key.secret.clone(),
         staged_key: None,
     };
-    let root = commit(&root, "new AWS key activated", &settings, Some(&secrets)).await?;
-    delete_retired_key(root, &client, &username, &old_id).await?;
+    let identity = commit(&identity, "new AWS key activated", &settings, Some(&secrets)).await?;
+    delete_retired_key(identity, &client, &username, &old_id).await?;
     Ok(new_key.id)
 }
 
 /// AWS allows a user two keys.
-fn check_free_slot(settings: &RootSettings, username: &str, key_ids: &[String]) -> Result<(), VaultError> {
+fn check_free_slot(settings: &ClientSettings, username: &str, key_ids: &[String]) -> Result<(), VaultError> {
     let Some(other_id) = key_ids.iter().find(|id| **id != settings.access_key) else {
         return Ok(());
     };
@@ -110,18 +107,18 @@ fn check_free_slot(settings: &RootSettings, username: &str, key_ids: &[String]) 
     )))
 }
 
-async fn create_and_stage<'a>(
-    root: Root<'a>,
+async fn create_and_stage<'a, S: MountSettings>(
+    identity: MountIdentity<'a, S>,
     client: &AwsClient,
     username: &str,
-) -> Result<(Root<'a>, AccessKey), VaultError> {
-    let mut secrets = RootSecrets {
+) -> Result<(MountIdentity<'a, S>, AccessKey), VaultError> {
+    let mut secrets = Secrets {
         staged_key: None,
-        ..RootSecrets::clone(&*root.secrets(OPERATION).await?)
+        ..Secrets::clone(&*identity.secrets(OPERATION).await?)
     };
-    let settings = with_state(&root, RotationState::Started);
-    let root = commit(
-        &root,
+    let settings = with_state(&identity, RotationState::Started);
+    let identity = commit(
+        &identity,
         "rotation of the AWS key started",
         &settings,
         Some(&secrets),
@@ -135,9 +132,9 @@ async fn create_and_stage<'a>(
             return Err(target_error(format!("{advice}: {error}")));
         }
         Err(error) => {
-            root.store(
+            identity.store(
                 "rotation of the AWS key failed",
-                &with_state(&root, RotationState::Idle),
+                &with_state(&identity, RotationState::Idle),
                 None,
             )
             .await?;
@@ -145,9 +142,9 @@ async fn create_and_stage<'a>(
         }
     };
     secrets.staged_key = Some(key.clone());
-    let settings = with_state(&root, RotationState::Staged(key.id.clone()));
-    match root.store("new AWS key staged", &settings, Some(&secrets)).await {
-        Ok(()) => Ok((reload(&root, &settings).await?, key)),
+    let settings = with_state(&identity, RotationState::Staged(key.id.clone()));
+    match identity.store("new AWS key staged", &settings, Some(&secrets)).await {
+        Ok(()) => Ok((reload(&identity, &settings).await?, key)),
         // Nothing was stored, so no one can activate the key. After any other error it may have been.
         Err(OperationError::Changing) => {
             client
@@ -155,8 +152,8 @@ async fn create_and_stage<'a>(
                 .await
                 .map_err(|error| {
                     target_error(format!(
-                        "config/root changed during the rotation; delete the unused key {} in IAM: {error}",
-                        key.id
+                        "{} changed during the rotation; delete the unused key {} in IAM: {error}",
+                        S::PATH, key.id
                     ))
                 })?;
             Err(OperationError::Changing.into())
@@ -165,49 +162,49 @@ async fn create_and_stage<'a>(
     }
 }
 
-async fn delete_retired_key<'a>(
-    root: Root<'a>,
+async fn delete_retired_key<'a, S: MountSettings>(
+    identity: MountIdentity<'a, S>,
     client: &AwsClient,
     username: &str,
     id: &str,
-) -> Result<Root<'a>, VaultError> {
+) -> Result<MountIdentity<'a, S>, VaultError> {
     let deletion = client.until_replicated(UNKNOWN_KEY, NEW_KEY_TIMEOUT, || {
         client.delete_access_key(username, id)
     });
     deletion.await.map_err(|error| {
-        let active_id = &root.settings.access_key;
+        let active_id = &identity.settings.client().access_key;
         target_error(format!("the key {active_id} is in use, but the unused key {id} may still be valid; repeat the rotation: {error}"))
     })?;
     commit(
-        &root,
+        &identity,
         "unused AWS key deleted",
-        &with_state(&root, RotationState::Idle),
+        &with_state(&identity, RotationState::Idle),
         None,
     )
     .await
 }
 
-fn with_state(root: &Root<'_>, rotation: RotationState) -> RootSettings {
-    let mut settings = RootSettings::clone(&root.settings);
-    settings.rotation = rotation;
+fn with_state<S: MountSettings>(identity: &MountIdentity<'_, S>, rotation: RotationState) -> S {
+    let mut settings = S::clone(&identity.settings);
+    settings.client_mut().rotation = rotation;
     settings
 }
 
-async fn commit<'a>(
-    root: &Root<'a>,
+async fn commit<'a, S: MountSettings>(
+    identity: &MountIdentity<'a, S>,
     description: &str,
-    settings: &RootSettings,
-    secrets: Option<&RootSecrets>,
-) -> Result<Root<'a>, VaultError> {
-    root.store(description, settings, secrets).await?;
-    reload(root, settings).await
+    settings: &S,
+    secrets: Option<&Secrets>,
+) -> Result<MountIdentity<'a, S>, VaultError> {
+    identity.store(description, settings, secrets).await?;
+    reload(identity, settings).await
 }
 
 /// Reads the revision that this rotation has just written. Fails if another write has changed it since.
-async fn reload<'a>(root: &Root<'a>, settings: &RootSettings) -> Result<Root<'a>, VaultError> {
-    let current_root = Root::load(root.app, root.caller, root.mount).await?;
-    match *current_root.settings == *settings {
-        true => Ok(current_root),
+async fn reload<'a, S: MountSettings>(identity: &MountIdentity<'a, S>, settings: &S) -> Result<MountIdentity<'a, S>, VaultError> {
+    let current_identity = MountIdentity::<S>::load(identity.app, identity.caller, identity.mount).await?;
+    match *current_identity.settings == *settings {
+        true => Ok(current_identity),
         false => Err(OperationError::Changing.into()),
     }
 }

@@ -2,23 +2,21 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `settings` | the fields of `config/root` |
-//! | `configure` | reads and writes them |
+//! | `settings` | the key's ID and the endpoints |
+//! | `configure` | writes them |
 //! | `rotate` | `config/rotate-root` |
 
 mod configure;
 mod rotate;
 mod settings;
 
-use crate::{
-    client::{AccessKey, AwsClient, SecretText},
-    errors::target_error,
-};
+pub use configure::{SECRET_KEY_FIELD, exists, read, write};
+pub use rotate::rotate;
+pub use settings::{ClientSettings, MaxRetries, MountSettings, UNSUPPORTED_FIELDS};
+
+use crate::{AccessKey, AwsClient, SecretText, target_error};
 use conclave_api::AppState;
-use conclave_cluster::model::{
-    Action::{Info, Put},
-    Version,
-};
+use conclave_cluster::model::Version;
 use conclave_connector::{Connector, HttpClient};
 use conclave_object_storage::AwsCredentials;
 use conclave_outbound::ServerTrust;
@@ -34,36 +32,20 @@ use conclave_types::{
 use conclave_vault::{
     call::Call,
     errors::{VaultError, invalid},
-    routes::{RouteOptions, RouteSpec},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use settings::RootSettings;
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
 use tokio::time::Instant;
 
-/// The name of the mount's only connection, in effects and reports.
-pub(crate) const CONNECTION_NAME: &str = "root";
-const KEY_NAME: &str = "config/root";
 /// How long all the calls to AWS for one operation may take.
-pub(crate) const AWS_TIMEOUT: Duration = Duration::from_secs(20);
-
-pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let root = RouteSpec::new("The access key and the endpoints that the mount uses.")
-        .read(Info, configure::read)
-        .write(Put, configure::write)
-        .fields(&configure::fields())
-        .with_options(RouteOptions::with_existence_check(configure::exists));
-    let rotate = RouteSpec::new("Replaces the mount's access key with one that only the cluster knows.")
-        .write(Put, rotate::rotate);
-    vec![("/aws/config/root", root), ("/aws/config/rotate-root", rotate)]
-}
+pub const AWS_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct RootSecrets {
+struct Secrets {
     secret_key: SecretText,
     /// The key that a rotation has created and not yet activated.
     staged_key: Option<AccessKey>,
@@ -73,32 +55,32 @@ struct RootSecrets {
 #[derive(Default)]
 struct NodeCredentials(OnceLock<AwsCredentials>);
 
-/// `config/root` as of one revision, for one caller.
-pub(crate) struct Root<'a> {
+/// A mount's configuration as of one revision, for one caller.
+pub struct MountIdentity<'a, S> {
     app: &'a AppState,
     caller: &'a Caller,
     mount: &'a Arc<LocatedMount>,
     /// `None`: it was never written, and the settings are the defaults.
     key: Option<Key>,
-    pub(crate) settings: Arc<RootSettings>,
+    pub settings: Arc<S>,
 }
 
-fn key_name(mount: &LocatedMount) -> FullName {
+fn key_name<S: MountSettings>(mount: &LocatedMount) -> FullName {
     mount
         .store()
-        .secret(SecretName::new(KEY_NAME).expect("the name is valid"))
+        .secret(SecretName::new(S::PATH).expect("the name is valid"))
 }
 
-impl<'a> Root<'a> {
+impl<'a, S: MountSettings> MountIdentity<'a, S> {
     /// Reads it after a read barrier, because a rotation on another node deletes the previous key.
-    pub(crate) async fn load(
+    pub async fn load(
         app: &'a AppState,
         caller: &'a Caller,
         mount: &'a Arc<LocatedMount>,
     ) -> Result<Self, VaultError> {
         let key = app
             .operations
-            .current_key(caller, &key_name(mount), app.deadline())
+            .current_key(caller, &key_name::<S>(mount), app.deadline())
             .await?;
         let settings = key.as_ref().map(|key| key.record.settings()).transpose()?;
         Ok(Self {
@@ -110,24 +92,24 @@ impl<'a> Root<'a> {
         })
     }
 
-    pub(crate) async fn for_call(call: &'a Call) -> Result<Self, VaultError> {
+    pub async fn for_call(call: &'a Call) -> Result<Self, VaultError> {
         Self::load(&call.app, &call.caller, &call.address.mounted).await
     }
 
     /// A client with the mount's identity. The audit log names `operation` as the use of the key.
-    pub(crate) async fn client(&self, operation: &'static str) -> Result<AwsClient, VaultError> {
-        let settings = &self.settings;
+    pub async fn client(&self, operation: &'static str) -> Result<AwsClient, VaultError> {
+        let settings = self.settings.client();
         let credentials = if settings.access_key.is_empty() {
             self.node_identity()?
         } else if settings.has_secret_key {
             AwsCredentials::from_key(&settings.access_key, &self.secrets(operation).await?.secret_key.0)
         } else {
             return Err(invalid(
-                "config/root has an access_key but no secret_key; write secret_key to it",
+                format!("{} has an access_key but no secret_key; write secret_key to it", S::PATH),
             ));
         };
         Ok(AwsClient {
-            http: HttpClient::new(self.connector()?, ServerTrust::system()),
+            http: self.http_client()?,
             credentials,
             iam: Arc::new(settings.iam()?),
             sts: Arc::new(settings.sts()?),
@@ -135,6 +117,34 @@ impl<'a> Root<'a> {
             retries_max: settings.retries_max(),
             deadline: Instant::now() + AWS_TIMEOUT,
         })
+    }
+
+    /// A client for the addresses that the mount may connect to.
+    pub fn http_client(&self) -> Result<HttpClient, VaultError> {
+        Ok(HttpClient::new(self.connector()?, ServerTrust::system()))
+    }
+
+    /// Whether [`Self::client`] has an identity to try.
+    pub fn has_credentials(&self) -> bool {
+        let settings = self.settings.client();
+        match settings.access_key.is_empty() {
+            true => self.may_use_node_identity() && !settings.has_custom_endpoint(),
+            false => settings.has_secret_key,
+        }
+    }
+
+    /// Deletes the configuration, if it exists.
+    pub async fn delete(&self) -> Result<(), VaultError> {
+        if let Some(key) = &self.key {
+            let operations = &self.app.operations;
+            operations.delete_key(self.caller, key, self.app.deadline()).await?;
+        }
+        Ok(())
+    }
+
+    fn may_use_node_identity(&self) -> bool {
+        let (namespace, outbound) = (self.mount.namespace.path.as_str(), &self.app.outbound);
+        outbound.allows_cloud_identity(namespace, &self.mount.path)
     }
 
     fn connector(&self) -> Result<Connector, VaultError> {
@@ -147,22 +157,19 @@ impl<'a> Root<'a> {
     }
 
     fn node_identity(&self) -> Result<AwsCredentials, VaultError> {
-        if !self
-            .app
-            .outbound
-            .allows_cloud_identity(self.mount.namespace.path.as_str(), &self.mount.path)
-        {
-            return Err(invalid(
-                "the mount has no AWS credentials: write access_key and secret_key to config/root, or add the mount to \
-                 outbound.cloud_identity_mounts in each node's configuration",
-            ));
+        let path = S::PATH;
+        if !self.may_use_node_identity() {
+            return Err(invalid(format!(
+                "the mount has no AWS credentials: write access_key and secret_key to {path}, or add the mount to \
+                 outbound.cloud_identity_mounts in each node's configuration"
+            )));
         }
         // The endpoint's owner would receive the node's session token, and requests that it signed.
-        if self.settings.has_custom_endpoint() {
-            return Err(invalid(
-                "the node's AWS identity is never used with iam_endpoint or sts_endpoint: remove them from config/root, \
-                 or write access_key and secret_key",
-            ));
+        if self.settings.client().has_custom_endpoint() {
+            return Err(invalid(format!(
+                "the node's AWS identity is never used with iam_endpoint or sts_endpoint: remove them from {path}, \
+                 or write access_key and secret_key"
+            )));
         }
         let shared_credentials = &self.app.mount_states.get::<NodeCredentials>(self.mount).0;
         if let Some(credentials) = shared_credentials.get() {
@@ -175,7 +182,7 @@ impl<'a> Root<'a> {
     }
 
     /// Decrypts the secrets, once a quorum has logged their use.
-    async fn secrets(&self, operation: &'static str) -> Result<Arc<RootSecrets>, VaultError> {
+    async fn secrets(&self, operation: &'static str) -> Result<Arc<Secrets>, VaultError> {
         let Some(key) = &self.key else {
             return Ok(Arc::default());
         };
@@ -187,7 +194,7 @@ impl<'a> Root<'a> {
         let parse = |version: KeyMaterial| {
             // serde's message is dropped because it can quote a value.
             let corruption = |_| OperationError::Damaged("an AWS key cannot be parsed".to_owned());
-            serde_json::from_slice::<RootSecrets>(version.material.as_bytes()).map_err(corruption)
+            serde_json::from_slice::<Secrets>(version.material.as_bytes()).map_err(corruption)
         };
         let key_use =
             self.app
@@ -203,10 +210,10 @@ impl<'a> Root<'a> {
     async fn store(
         &self,
         description: &str,
-        settings: &RootSettings,
-        secrets: Option<&RootSecrets>,
+        settings: &S,
+        secrets: Option<&Secrets>,
     ) -> Result<(), OperationError> {
-        let to_version = |secrets: &RootSecrets| NewKeyVersion {
+        let to_version = |secrets: &Secrets| NewKeyVersion {
             material: Plaintext::new(std::mem::take(&mut *plaintext::json(secrets))),
             public: String::new(),
             created_ms: None,
@@ -214,7 +221,7 @@ impl<'a> Root<'a> {
         let (operations, deadline, new_version) =
             (&self.app.operations, self.app.deadline(), secrets.map(to_version));
         let Some(key) = &self.key else {
-            let version = new_version.unwrap_or_else(|| to_version(&RootSecrets::default()));
+            let version = new_version.unwrap_or_else(|| to_version(&Secrets::default()));
             let new_key = NewKey {
                 description,
                 settings: json!(settings),
@@ -222,7 +229,7 @@ impl<'a> Root<'a> {
                 replaces: None,
             };
             return operations
-                .create_key(self.caller, &key_name(self.mount), &new_key, deadline)
+                .create_key(self.caller, &key_name::<S>(self.mount), &new_key, deadline)
                 .await
                 .map(drop);
         };

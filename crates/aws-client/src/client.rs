@@ -1,30 +1,15 @@
-//! A client for the query protocol of IAM and STS.
-//!
-//! | module | purpose |
-//! |---|---|
-//! | `endpoints` | URLs, partitions and signing regions |
-//! | `iam`, `sts` | the actions that the engine uses |
-//! | `xml` | responses |
+//! Signs, sends and repeats requests in the query protocol of IAM and STS.
 
-mod endpoints;
-mod iam;
-mod sts;
-mod xml;
-
-pub(crate) use endpoints::Endpoint;
-pub(crate) use iam::{IamUser, NewUser};
-pub(crate) use sts::SessionPolicies;
-
+use crate::{Endpoint, Session, xml::Element};
 use bytes::Bytes;
 use conclave_backoff::Backoff;
-use conclave_connector::HttpClient;
+use conclave_connector::{HttpClient, HttpResponse};
 use conclave_object_storage::AwsCredentials;
 use conclave_outbound::jittered;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
-use xml::Element;
 use zeroize::ZeroizeOnDrop;
 
 /// The timeout of one request, so that a stalled connection leaves time for a retry.
@@ -45,22 +30,22 @@ const TRANSIENT_CODES: [&str; 7] = [
     "ConcurrentModification",
     "EntityTemporarilyUnmodifiable",
 ];
-pub(crate) const NO_SUCH_ENTITY: &str = "NoSuchEntity";
+pub const NO_SUCH_ENTITY: &str = "NoSuchEntity";
 
 /// A secret key or session token.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ZeroizeOnDrop)]
 #[serde(transparent)]
-pub(crate) struct SecretText(pub(crate) String);
+pub struct SecretText(pub(crate) String);
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct AccessKey {
-    pub(crate) id: String,
-    pub(crate) secret: SecretText,
+pub struct AccessKey {
+    pub id: String,
+    pub secret: SecretText,
 }
 
 /// Why a call failed. No message contains a secret.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AwsError {
+pub enum AwsError {
     /// The call had no effect, and can succeed later.
     #[error("{0}")]
     Unavailable(String),
@@ -76,21 +61,21 @@ pub(crate) enum AwsError {
 }
 
 impl AwsError {
-    pub(crate) fn has_code(&self, expected_code: &str) -> bool {
+    pub fn has_code(&self, expected_code: &str) -> bool {
         matches!(self, Self::Rejected { code, .. } if code == expected_code)
     }
 }
 
 /// An action and its parameters.
-struct Query {
-    action: &'static str,
-    parameters: BTreeMap<String, String>,
+pub(crate) struct Query {
+    pub(crate) action: &'static str,
+    pub(crate) parameters: BTreeMap<String, String>,
     /// Whether it may be repeated although an earlier attempt may have had an effect.
-    is_repeatable: bool,
+    pub(crate) is_repeatable: bool,
 }
 
 impl Query {
-    fn new(action: &'static str) -> Self {
+    pub(crate) fn new(action: &'static str) -> Self {
         Self {
             action,
             parameters: BTreeMap::new(),
@@ -99,14 +84,14 @@ impl Query {
     }
 
     /// Adds a parameter, unless its value is empty.
-    fn with(mut self, name: &str, value: &str) -> Self {
+    pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         if !value.is_empty() {
             self.parameters.insert(name.to_owned(), value.to_owned());
         }
         self
     }
 
-    fn with_tags(mut self, tags: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn with_tags(mut self, tags: &BTreeMap<String, String>) -> Self {
         for (number, (key, value)) in (1..).zip(tags) {
             self.parameters
                 .insert(format!("Tags.member.{number}.Key"), key.clone());
@@ -119,29 +104,38 @@ impl Query {
 
 /// One AWS account, as one identity.
 #[derive(Clone)]
-pub(crate) struct AwsClient {
-    pub(crate) http: HttpClient,
-    pub(crate) credentials: AwsCredentials,
-    pub(crate) iam: Arc<Endpoint>,
-    pub(crate) sts: Arc<Endpoint>,
+pub struct AwsClient {
+    pub http: HttpClient,
+    pub credentials: AwsCredentials,
+    pub iam: Arc<Endpoint>,
+    pub sts: Arc<Endpoint>,
     /// Whether `iam` is a custom endpoint and `sts` is AWS's own, so that they may be different services.
-    pub(crate) has_only_custom_iam: bool,
-    pub(crate) retries_max: u64,
+    pub has_only_custom_iam: bool,
+    pub retries_max: u64,
     /// When all calls end.
-    pub(crate) deadline: Instant,
+    pub deadline: Instant,
 }
 
 impl AwsClient {
     /// The same client with another key.
-    pub(crate) fn with_key(&self, key: &AccessKey) -> Self {
+    pub fn with_key(&self, key: &AccessKey) -> Self {
         Self {
             credentials: AwsCredentials::from_key(&key.id, &key.secret.0),
             ..self.clone()
         }
     }
 
+    /// The same client with temporary credentials.
+    pub fn with_session(&self, session: &Session) -> Self {
+        let key = &session.key;
+        Self {
+            credentials: AwsCredentials::from_session(&key.id, &key.secret.0, &session.token.0),
+            ..self.clone()
+        }
+    }
+
     /// The ID of the account that the credentials belong to.
-    pub(crate) async fn account(&self) -> Result<String, AwsError> {
+    pub async fn account(&self) -> Result<String, AwsError> {
         let arn = match self.has_only_custom_iam {
             true => self.own_user().await?.arn,
             false => self.caller_arn().await?,
@@ -150,7 +144,7 @@ impl AwsClient {
     }
 
     /// Repeats a call while AWS rejects it with `code`, because IAM takes some seconds to replicate a change.
-    pub(crate) async fn until_replicated<T, F: Future<Output = Result<T, AwsError>>>(
+    pub async fn until_replicated<T, F: Future<Output = Result<T, AwsError>>>(
         &self,
         code: &str,
         timeout: Duration,
@@ -167,7 +161,7 @@ impl AwsClient {
     }
 
     /// Calls an action with retries, and returns its result element.
-    async fn call(&self, endpoint: &Endpoint, query: &Query) -> Result<Element, AwsError> {
+    pub(crate) async fn call(&self, endpoint: &Endpoint, query: &Query) -> Result<Element, AwsError> {
         let mut backoff = Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
         let (mut retries, mut may_have_effect) = (0, false);
         loop {
@@ -188,8 +182,7 @@ impl AwsClient {
     }
 
     async fn send(&self, endpoint: &Endpoint, query: &Query) -> Result<Element, AwsError> {
-        let (action, server) = (query.action, endpoint.url.origin().ascii_serialization());
-        let describe = |reason: &str| format!("{action} at {server} failed: {reason}");
+        let describe = |reason: &str| describe_failure(endpoint, query.action, reason);
         let deadline = self.deadline.min(Instant::now() + REQUEST_TIMEOUT);
         let request = tokio::time::timeout_at(deadline, self.signed_request(endpoint, query)).await;
         let request = request.unwrap_or_else(|_| Err("cannot get AWS credentials in time".to_owned()));
@@ -199,38 +192,7 @@ impl AwsClient {
             true => AwsError::OutcomeUnknown(describe(&error.to_string())),
             false => AwsError::Unavailable(describe(&error.to_string())),
         })?;
-        let (status, root) = (
-            response.status(),
-            Element::parse(response.body()).unwrap_or_default(),
-        );
-        if status.is_success() && root.name() == format!("{action}Response") {
-            return Ok(root.into_child(&format!("{action}Result")).unwrap_or_default());
-        }
-        let field = |name: &str| {
-            // The second form is that of EC2, which some compatible servers use for IAM too.
-            let paths = [format!("Error/{name}"), format!("Errors/Error/{name}")];
-            printable(
-                paths
-                    .iter()
-                    .find_map(|path| root.optional_text(path))
-                    .unwrap_or_default(),
-            )
-        };
-        let (code, message) = (field("Code"), field("Message"));
-        let summary = describe(format!("status {} {code} {message}", status.as_u16()).trim_end());
-        Err(
-            if status.as_u16() == 429 || TRANSIENT_CODES.contains(&code.as_str()) {
-                AwsError::Unavailable(summary)
-            } else if status.is_client_error() && !code.is_empty() {
-                AwsError::Rejected {
-                    action,
-                    code,
-                    message,
-                }
-            } else {
-                AwsError::OutcomeUnknown(summary)
-            },
-        )
+        parse_response(endpoint, query.action, &response)
     }
 
     async fn signed_request(
@@ -257,6 +219,51 @@ impl AwsClient {
         Ok(signed_request)
     }
 }
+
+pub(crate) fn describe_failure(endpoint: &Endpoint, action: &str, reason: &str) -> String {
+    let server = endpoint.url.origin().ascii_serialization();
+    format!("{action} at {server} failed: {reason}")
+}
+
+/// Returns the result element of a response, or its error.
+pub(crate) fn parse_response(endpoint: &Endpoint, action: &'static str, response: &HttpResponse) -> Result<Element, AwsError> {
+        let (status, root) = (
+            response.status(),
+            Element::parse(response.body()).unwrap_or_default(),
+        );
+        if status.is_success() && root.name() == format!("{action}Response") {
+            return Ok(root.into_child(&format!("{action}Result")).unwrap_or_default());
+        }
+        let field = |name: &str| {
+            // The second form is that of EC2, which some compatible servers use for IAM too.
+            let paths = [format!("Error/{name}"), format!("Errors/Error/{name}")];
+            printable(
+                paths
+                    .iter()
+                    .find_map(|path| root.optional_text(path))
+                    .unwrap_or_default(),
+            )
+        };
+        let (code, message) = (field("Code"), field("Message"));
+        let reason = match status.is_success() {
+        true => format!("status {}, but the body is not the XML of this action", status.as_u16()),
+        false => format!("status {} {code} {message}", status.as_u16()),
+    };
+    let summary = describe_failure(endpoint, action, reason.trim_end());
+        Err(
+            if status.as_u16() == 429 || TRANSIENT_CODES.contains(&code.as_str()) {
+                AwsError::Unavailable(summary)
+            } else if status.is_client_error() && !code.is_empty() {
+                AwsError::Rejected {
+                    action,
+                    code,
+                    message,
+                }
+            } else {
+                AwsError::OutcomeUnknown(summary)
+            },
+        )
+    }
 
 /// Waits before a retry. Returns false, without waiting, if too little time would be left for the retry.
 async fn pause(backoff: &mut Backoff, deadline: Instant) -> bool {
