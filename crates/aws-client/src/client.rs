@@ -226,44 +226,51 @@ pub(crate) fn describe_failure(endpoint: &Endpoint, action: &str, reason: &str) 
 }
 
 /// Returns the result element of a response, or its error.
-pub(crate) fn parse_response(endpoint: &Endpoint, action: &'static str, response: &HttpResponse) -> Result<Element, AwsError> {
-        let (status, root) = (
-            response.status(),
-            Element::parse(response.body()).unwrap_or_default(),
-        );
-        if status.is_success() && root.name() == format!("{action}Response") {
-            return Ok(root.into_child(&format!("{action}Result")).unwrap_or_default());
-        }
-        let field = |name: &str| {
-            // The second form is that of EC2, which some compatible servers use for IAM too.
-            let paths = [format!("Error/{name}"), format!("Errors/Error/{name}")];
-            printable(
-                paths
-                    .iter()
-                    .find_map(|path| root.optional_text(path))
-                    .unwrap_or_default(),
-            )
-        };
-        let (code, message) = (field("Code"), field("Message"));
-        let reason = match status.is_success() {
-        true => format!("status {}, but the body is not the XML of this action", status.as_u16()),
+pub(crate) fn parse_response(
+    endpoint: &Endpoint,
+    action: &'static str,
+    response: &HttpResponse,
+) -> Result<Element, AwsError> {
+    let (status, root) = (
+        response.status(),
+        Element::parse(response.body()).unwrap_or_default(),
+    );
+    if status.is_success() && root.name() == format!("{action}Response") {
+        return Ok(root.into_child(&format!("{action}Result")).unwrap_or_default());
+    }
+    let field = |name: &str| {
+        // The second form is that of EC2, which some compatible servers use for IAM too.
+        let paths = [format!("Error/{name}"), format!("Errors/Error/{name}")];
+        printable(
+            paths
+                .iter()
+                .find_map(|path| root.optional_text(path))
+                .unwrap_or_default(),
+        )
+    };
+    let (code, message) = (field("Code"), field("Message"));
+    let reason = match status.is_success() {
+        true => format!(
+            "status {}, but the body is not the XML of this action",
+            status.as_u16()
+        ),
         false => format!("status {} {code} {message}", status.as_u16()),
     };
     let summary = describe_failure(endpoint, action, reason.trim_end());
-        Err(
-            if status.as_u16() == 429 || TRANSIENT_CODES.contains(&code.as_str()) {
-                AwsError::Unavailable(summary)
-            } else if status.is_client_error() && !code.is_empty() {
-                AwsError::Rejected {
-                    action,
-                    code,
-                    message,
-                }
-            } else {
-                AwsError::OutcomeUnknown(summary)
-            },
-        )
-    }
+    Err(
+        if status.as_u16() == 429 || TRANSIENT_CODES.contains(&code.as_str()) {
+            AwsError::Unavailable(summary)
+        } else if status.is_client_error() && !code.is_empty() {
+            AwsError::Rejected {
+                action,
+                code,
+                message,
+            }
+        } else {
+            AwsError::OutcomeUnknown(summary)
+        },
+    )
+}
 
 /// Waits before a retry. Returns false, without waiting, if too little time would be left for the retry.
 async fn pause(backoff: &mut Backoff, deadline: Instant) -> bool {

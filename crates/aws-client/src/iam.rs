@@ -144,7 +144,11 @@ impl AwsClient {
     pub async fn principal(&self, kind: PrincipalKind, name: &str) -> Result<Option<IamIdentity>, AwsError> {
         let (query, arn_path, id_path) = match kind {
             PrincipalKind::User => (for_user("GetUser", name), "User/Arn", "User/UserId"),
-            PrincipalKind::Role => (Query::new("GetRole").with("RoleName", name), "Role/Arn", "Role/RoleId"),
+            PrincipalKind::Role => (
+                Query::new("GetRole").with("RoleName", name),
+                "Role/Arn",
+                "Role/RoleId",
+            ),
         };
         let result = match self.call(&self.iam, &query).await {
             Err(error) if error.has_code(NO_SUCH_ENTITY) => return Ok(None),
@@ -191,12 +195,7 @@ impl AwsClient {
             .map(drop)
     }
 
-    pub async fn put_policy(
-        &self,
-        username: &str,
-        name: &str,
-        document: &str,
-    ) -> Result<(), AwsError> {
+    pub async fn put_policy(&self, username: &str, name: &str, document: &str) -> Result<(), AwsError> {
         let query = for_user("PutUserPolicy", username)
             .with("PolicyName", name)
             .with("PolicyDocument", document);

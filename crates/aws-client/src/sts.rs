@@ -1,11 +1,14 @@
 //! The actions of STS.
 
-use crate::{AccessKey, AwsClient, AwsError, Endpoint, SecretText, client::{Query, describe_failure, parse_response}};
+use crate::{
+    AccessKey, AwsClient, AwsError, Endpoint, SecretText,
+    client::{Query, describe_failure, parse_response},
+};
 use bytes::Bytes;
 use conclave_connector::HttpClient;
-use tokio::time::Instant;
 use jiff::Timestamp;
 use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
 
 /// Temporary credentials. They cannot be revoked.
 pub struct Session {
@@ -37,7 +40,9 @@ impl CallerIdentity {
         deadline: Instant,
     ) -> Result<Self, AwsError> {
         let response = http.send(request, Self::RESPONSE_BYTES_MAX, deadline).await;
-        let response = response.map_err(|error| AwsError::Unavailable(describe_failure(endpoint, Self::ACTION, &error.to_string())))?;
+        let response = response.map_err(|error| {
+            AwsError::Unavailable(describe_failure(endpoint, Self::ACTION, &error.to_string()))
+        })?;
         let result = parse_response(endpoint, Self::ACTION, &response)?;
         Ok(Self {
             arn: result.only_text("Arn")?.to_owned(),

@@ -81,7 +81,9 @@ impl Element {
     pub(crate) fn only_text(&self, name: &str) -> Result<&str, AwsError> {
         match self.count(name) {
             0 | 1 => self.text(name),
-            _ => Err(AwsError::OutcomeUnknown(format!("AWS's response has more than one {name}"))),
+            _ => Err(AwsError::OutcomeUnknown(format!(
+                "AWS's response has more than one {name}"
+            ))),
         }
     }
 
@@ -124,7 +126,17 @@ mod tests {
     #[test]
     fn malformed_documents_are_rejected() {
         let deep = format!("{}{}", "<a>".repeat(100), "</a>".repeat(100));
-        for document in ["", "{}", "<a><b></a>", "<a><b/>", "<!DOCTYPE a><a/>", &deep, r#"{"a": "<a/>"}"#, "text<a/>", "<a/><a/>"] {
+        for document in [
+            "",
+            "{}",
+            "<a><b></a>",
+            "<a><b/>",
+            "<!DOCTYPE a><a/>",
+            &deep,
+            r#"{"a": "<a/>"}"#,
+            "text<a/>",
+            "<a/><a/>",
+        ] {
             assert!(Element::parse(document.as_bytes()).is_none(), "{document}");
         }
     }

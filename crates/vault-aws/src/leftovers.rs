@@ -8,8 +8,8 @@ use crate::{
     root::{CONNECTION_NAME, Root},
     users::MOUNT_TAG,
 };
-use conclave_aws_client::{AwsClient, AwsError, IamUser, target_error, mount::AWS_TIMEOUT};
 use conclave_api::ApiResponse;
+use conclave_aws_client::{AwsClient, AwsError, IamUser, mount::AWS_TIMEOUT, target_error};
 use conclave_cluster::model::Action;
 use conclave_effects::{pause, reports};
 use conclave_service::operations::OperationError;

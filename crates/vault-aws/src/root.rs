@@ -5,7 +5,11 @@ use conclave_aws_client::mount::{self, ClientSettings, MaxRetries, MountIdentity
 use conclave_cluster::model::Action::{Info, Put};
 use conclave_vault::{
     errors::VaultError,
-    fields::{Field, Fields, Kind, Setting, Table, codec::{Flag, Text}, field, setting},
+    fields::{
+        Field, Fields, Kind, Setting, Table,
+        codec::{Flag, Text},
+        field, setting,
+    },
     routes::{RouteOptions, RouteSpec},
 };
 use serde::{Deserialize, Serialize};
@@ -71,7 +75,13 @@ const SETTINGS: Table<RootSettings> = Table::new(&[
         RootSettings.client.sts_endpoint,
         "A custom URL for STS. Changing it needs secret_key, or sudo."
     ),
-    setting!("max_retries", MaxRetries, RootSettings.client.max_retries, "How often a throttled or failed call is repeated. -1 means 3.").default_json("-1"),
+    setting!(
+        "max_retries",
+        MaxRetries,
+        RootSettings.client.max_retries,
+        "How often a throttled or failed call is repeated. -1 means 3."
+    )
+    .default_json("-1"),
     setting!(
         "username_template",
         Text,
@@ -115,7 +125,10 @@ impl MountSettings for RootSettings {
 
     fn render(&self, _has_credentials: bool) -> BTreeMap<&'static str, Value> {
         let mut data = SETTINGS.render(self);
-        data.insert("username_template", json!(names::source_or_default(&self.username_template)));
+        data.insert(
+            "username_template",
+            json!(names::source_or_default(&self.username_template)),
+        );
         data
     }
 }

@@ -2,11 +2,7 @@
 //!
 //! Invariant: a user is deleted only if it has the engine's tags, which IAM stores atomically with the user.
 
-use crate::{
-    lease_settings::LeaseSettings,
-    roles::Role,
-    root::Root,
-};
+use crate::{lease_settings::LeaseSettings, roles::Role, root::Root};
 use conclave_aws_client::{AccessKey, AwsClient, IamUser, NO_SUCH_ENTITY, NewUser};
 use conclave_effects::{Effect, EffectEngine, EffectScope, Failure, Ttls, UndoOutcome};
 use futures::FutureExt;

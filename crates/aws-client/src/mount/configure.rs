@@ -23,7 +23,12 @@ use tokio::time::Instant;
 
 const SECRET_KEY_BYTES_MAX: usize = 1024;
 
-pub const SECRET_KEY_FIELD: Field = field("secret_key", Kind::Text, "The access key's secret. It cannot be read.").secret();
+pub const SECRET_KEY_FIELD: Field = field(
+    "secret_key",
+    Kind::Text,
+    "The access key's secret. It cannot be read.",
+)
+.secret();
 
 pub fn exists<'a, S: MountSettings>(
     app: &'a AppState,
@@ -108,7 +113,8 @@ async fn try_write<S: MountSettings>(call: &Call, request: &Fields) -> Result<Ve
         secret_key,
         staged_key: None,
     });
-    identity.store("AWS configuration written", &mount_settings, secrets.as_ref())
+    identity
+        .store("AWS configuration written", &mount_settings, secrets.as_ref())
         .await?;
     Ok(warnings)
 }
@@ -159,7 +165,10 @@ fn check_endpoints_unchanged(
 }
 
 /// Rejects a new endpoint that the node would refuse to connect to. It does not connect.
-async fn check_addresses<S: MountSettings>(identity: &MountIdentity<'_, S>, settings: &ClientSettings) -> Result<(), VaultError> {
+async fn check_addresses<S: MountSettings>(
+    identity: &MountIdentity<'_, S>,
+    settings: &ClientSettings,
+) -> Result<(), VaultError> {
     let endpoints = [
         (
             "iam_endpoint",

@@ -104,9 +104,10 @@ impl<'a, S: MountSettings> MountIdentity<'a, S> {
         } else if settings.has_secret_key {
             AwsCredentials::from_key(&settings.access_key, &self.secrets(operation).await?.secret_key.0)
         } else {
-            return Err(invalid(
-                format!("{} has an access_key but no secret_key; write secret_key to it", S::PATH),
-            ));
+            return Err(invalid(format!(
+                "{} has an access_key but no secret_key; write secret_key to it",
+                S::PATH
+            )));
         };
         Ok(AwsClient {
             http: self.http_client()?,
@@ -137,7 +138,9 @@ impl<'a, S: MountSettings> MountIdentity<'a, S> {
     pub async fn delete(&self) -> Result<(), VaultError> {
         if let Some(key) = &self.key {
             let operations = &self.app.operations;
-            operations.delete_key(self.caller, key, self.app.deadline()).await?;
+            operations
+                .delete_key(self.caller, key, self.app.deadline())
+                .await?;
         }
         Ok(())
     }

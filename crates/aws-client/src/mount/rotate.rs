@@ -132,18 +132,22 @@ async fn create_and_stage<'a, S: MountSettings>(
             return Err(target_error(format!("{advice}: {error}")));
         }
         Err(error) => {
-            identity.store(
-                "rotation of the AWS key failed",
-                &with_state(&identity, RotationState::Idle),
-                None,
-            )
-            .await?;
+            identity
+                .store(
+                    "rotation of the AWS key failed",
+                    &with_state(&identity, RotationState::Idle),
+                    None,
+                )
+                .await?;
             return Err(error.into());
         }
     };
     secrets.staged_key = Some(key.clone());
     let settings = with_state(&identity, RotationState::Staged(key.id.clone()));
-    match identity.store("new AWS key staged", &settings, Some(&secrets)).await {
+    match identity
+        .store("new AWS key staged", &settings, Some(&secrets))
+        .await
+    {
         Ok(()) => Ok((reload(&identity, &settings).await?, key)),
         // Nothing was stored, so no one can activate the key. After any other error it may have been.
         Err(OperationError::Changing) => {
@@ -153,7 +157,8 @@ async fn create_and_stage<'a, S: MountSettings>(
                 .map_err(|error| {
                     target_error(format!(
                         "{} changed during the rotation; delete the unused key {} in IAM: {error}",
-                        S::PATH, key.id
+                        S::PATH,
+                        key.id
                     ))
                 })?;
             Err(OperationError::Changing.into())
@@ -201,7 +206,10 @@ async fn commit<'a, S: MountSettings>(
 }
 
 /// Reads the revision that this rotation has just written. Fails if another write has changed it since.
-async fn reload<'a, S: MountSettings>(identity: &MountIdentity<'a, S>, settings: &S) -> Result<MountIdentity<'a, S>, VaultError> {
+async fn reload<'a, S: MountSettings>(
+    identity: &MountIdentity<'a, S>,
+    settings: &S,
+) -> Result<MountIdentity<'a, S>, VaultError> {
     let current_identity = MountIdentity::<S>::load(identity.app, identity.caller, identity.mount).await?;
     match *current_identity.settings == *settings {
         true => Ok(current_identity),

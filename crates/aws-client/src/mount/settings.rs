@@ -28,7 +28,9 @@ pub const UNSUPPORTED_FIELDS: [Field; 7] = [
 ];
 
 /// A backend's configuration, which is stored together with its secret key.
-pub trait MountSettings: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static {
+pub trait MountSettings:
+    Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
+{
     /// Its path within the mount, which is also the name of the key.
     const PATH: &'static str;
 

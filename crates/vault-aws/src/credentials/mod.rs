@@ -15,8 +15,8 @@ use crate::{
     root::{CONNECTION_NAME, Root},
     users::{UserPlan, effect_details},
 };
-use conclave_aws_client::{AwsClient, SecretText};
 use conclave_api::ApiResponse;
+use conclave_aws_client::{AwsClient, SecretText};
 use conclave_cluster::model::Action::Get;
 use conclave_effects::{Creation, NewEffect, Ttls, pause};
 use conclave_vault::{

@@ -5,8 +5,8 @@ use crate::{
     names::NameKind,
     roles::{CredentialType, Role},
 };
-use conclave_aws_client::{AwsClient, SecretText, SessionPolicies, target_error};
 use conclave_api::ApiResponse;
+use conclave_aws_client::{AwsClient, SecretText, SessionPolicies, target_error};
 use conclave_vault::{
     errors::{VaultError, invalid},
     times::format_duration,
