@@ -24,6 +24,7 @@ pub(crate) static BACKENDS: Backends = Backends(&[
     &conclave_vault_auth_jwt::OIDC,
     &conclave_vault_auth_kubernetes::BACKEND,
     &conclave_vault_auth_cert::BACKEND,
+    &conclave_vault_auth_aws::BACKEND,
 ]);
 
 /// Those of them that issue certificates.
@@ -31,3 +32,11 @@ pub(crate) static CERTIFICATE_ENGINES: &[&CertificateEngine] = &[
     &conclave_vault_pki::CERTIFICATES,
     &conclave_vault_ssh::CERTIFICATES,
 ];
+
+/// Describes the metrics that backends define themselves.
+pub(crate) fn register_metrics() {
+    conclave_vault_auth_aws::register_metrics();
+    conclave_vault_database::register_metrics();
+    conclave_vault_identity_tokens::register_metrics();
+    conclave_vault_oidc_provider::metric_definitions::describe();
+}

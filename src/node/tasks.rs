@@ -157,8 +157,7 @@ fn storage_tasks(node: &Arc<Components>) -> Vec<Task> {
 }
 
 fn effect_tasks(node: &Arc<Components>, backends: Backends) -> Vec<Task> {
-    conclave_vault_database::register_metrics();
-    conclave_vault_identity_tokens::register_metrics();
+    crate::backends::register_metrics();
     let app = node.app.clone();
     vec![
         restarting("external-effects-pause", node, |node| {
