@@ -6,7 +6,7 @@ mod servers;
 mod settings;
 mod tls;
 
-pub(crate) use filters::UPN_ATTRIBUTE;
+pub(crate) use filters::{ACCOUNT_NAME_ATTRIBUTE, UPN_ATTRIBUTE};
 pub(crate) use routes::routes;
 pub(crate) use servers::Server;
 pub(crate) use tls::Protection;

@@ -116,6 +116,10 @@ impl Outcome {
         matches!(self.code, 19 | 32 | 34 | 48 | 49 | 50 | 53)
     }
 
+    pub(crate) fn requires_tls(&self) -> bool {
+        matches!(self.code, 8 | 13)
+    }
+
     fn read(content: &[u8]) -> Result<Self, MalformedError> {
         let mut reader = Reader(content);
         let code = reader.number(ENUMERATED)?;
