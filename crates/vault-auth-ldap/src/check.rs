@@ -28,12 +28,22 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 const STEP_TIMEOUT: Duration = Duration::from_secs(directory::TIMEOUT.as_secs() / 2);
 
 const FIELDS: &[Field] = &[
-    field("username", Kind::Text, "A user whose entry, groups and policies to show."),
-    field("config", Kind::Object, "Fields of `config` to try without storing them. It needs sudo.").secret(),
+    field(
+        "username",
+        Kind::Text,
+        "A user whose entry, groups and policies to show.",
+    ),
+    field(
+        "config",
+        Kind::Object,
+        "Fields of `config` to try without storing them. It needs sudo.",
+    )
+    .secret(),
 ];
 
 pub(crate) fn route() -> (&'static str, RouteSpec) {
-    let spec = RouteSpec::new("Connects to each server, and optionally looks up a user.").write(Action::Info, check);
+    let spec =
+        RouteSpec::new("Connects to each server, and optionally looks up a user.").write(Action::Info, check);
     ("/auth-ldap/check", spec.fields(FIELDS))
 }
 
@@ -79,26 +89,38 @@ async fn check(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let mut warnings = fields.warnings(FIELDS);
     let config = config_to_check(&call, &fields, &mut warnings).await?;
     let subject = username.map_or_else(|| "check".to_owned(), |name| format!("users/{name}"));
-    call.audit_lookup(&format!("ldap directory {}", record_name(&call.address, &subject))).await?;
+    call.audit_lookup(&format!(
+        "ldap directory {}",
+        record_name(&call.address, &subject)
+    ))
+    .await?;
     let directory = Directory::new(app, mounted, &config)?;
     let run = |_| check_directory(&directory, username).map(Ok).boxed();
     let (servers, mut user) = provider::call(app, mounted, &call.caller, directory::TIMEOUT, run).await?;
     if let Some(user) = &mut user
         && let Some(member) = &user.member
     {
-        let Permissions { parameters, groups, .. } = Permissions::of(app, mounted, &config, member).await?;
+        let Permissions {
+            parameters, groups, ..
+        } = Permissions::of(app, mounted, &config, member).await?;
         let default_policy = (!parameters.no_default_policy).then(|| "default".to_owned());
         user.policies = Some(parameters.policies.into_iter().chain(default_policy).collect());
         user.groups = Some(groups);
     }
-    let is_user_ok = user.as_ref().is_none_or(|user| matches!(user.status, UserStatus::Found | UserStatus::Unknown));
+    let is_user_ok = user
+        .as_ref()
+        .is_none_or(|user| matches!(user.status, UserStatus::Found | UserStatus::Unknown));
     let ok = is_user_ok && servers.iter().all(|server| server.ok);
     warnings.extend(config.warnings());
     let report = json!({"ok": ok, "servers": servers, "user": user});
     Ok(envelope::ok_with_warnings(&call.caller, &report, &warnings))
 }
 
-async fn config_to_check(call: &Call, fields: &Fields, warnings: &mut Vec<String>) -> Result<Arc<Config>, VaultError> {
+async fn config_to_check(
+    call: &Call,
+    fields: &Fields,
+    warnings: &mut Vec<String>,
+) -> Result<Arc<Config>, VaultError> {
     let config = Config::load(&call.app, &call.address.mounted).await?;
     let mut config = config.map(|config| config.record).unwrap_or_default();
     if let Some(overrides) = fields.nested_ignoring_case("config")? {
@@ -110,10 +132,16 @@ async fn config_to_check(call: &Call, fields: &Fields, warnings: &mut Vec<String
         warnings.extend(overrides.warnings(&Config::fields()));
         config = Arc::new(config.updated(&overrides, false)?);
     }
-    config.is_complete().then_some(config).ok_or_else(not_configured_error)
+    config
+        .is_complete()
+        .then_some(config)
+        .ok_or_else(not_configured_error)
 }
 
-async fn check_directory(directory: &Directory, username: Option<&str>) -> (Vec<ServerReport>, Option<UserReport>) {
+async fn check_directory(
+    directory: &Directory,
+    username: Option<&str>,
+) -> (Vec<ServerReport>, Option<UserReport>) {
     let servers = directory.servers();
     let reports = join_all(servers.iter().map(|server| check_server(directory, server))).await;
     let Some(username) = username else {
@@ -176,7 +204,12 @@ fn can_see_groups(config: &Config) -> bool {
     has_no_groups || config.service_account().is_some() || config.searches_groups_anonymously
 }
 
-async fn look_up(directory: &Directory, server: &Server, username: &str, report: &mut UserReport) -> Result<(), LdapError> {
+async fn look_up(
+    directory: &Directory,
+    server: &Server,
+    username: &str,
+    report: &mut UserReport,
+) -> Result<(), LdapError> {
     let config = directory.config();
     let mut session = directory.connect(server, STEP_TIMEOUT).await?;
     if config.searches_first() {

@@ -30,7 +30,9 @@ const FAILURE_DELAY: Duration = Duration::from_millis(250);
 pub(crate) fn route() -> (&'static str, RouteSpec) {
     let spec = RouteSpec::new("Logs in with the name and password of a user of the directory.")
         .write(Action::Login, login)
-        .fields(&[field("password", Kind::Text, "The user's password.").secret().required()])
+        .fields(&[field("password", Kind::Text, "The user's password.")
+            .secret()
+            .required()])
         .with_options(RouteOptions::LOGIN);
     ("/auth-ldap/login/{*username}", spec)
 }
@@ -50,7 +52,9 @@ async fn login(call: PublicCall, username: PathParameter, body: Body) -> Result<
     let typed_name = typed_username(username.as_str())?;
     let password = Fields::read(&body)?.string("password")?.unwrap_or_default();
     check_password(&password)?;
-    let config = Config::load(&app, mounted).await?.filter(|config| config.record.is_complete());
+    let config = Config::load(&app, mounted)
+        .await?
+        .filter(|config| config.record.is_complete());
     let config = config.ok_or_else(not_configured_error)?;
     if !networks::allows(&config.record.parameters.bound_cidrs, caller.remote.ip()) {
         return Err(reject_login(&app, &caller, &address, typed_name, OperationError::Denied.into()).await);
@@ -62,7 +66,8 @@ async fn login(call: PublicCall, username: PathParameter, body: Body) -> Result<
         caller: &caller,
     };
     let authenticate = |deadline| {
-        let authentication = directory.authenticate((typed_name, &password), Some(lockout), &|_| true, deadline);
+        let authentication =
+            directory.authenticate((typed_name, &password), Some(lockout), &|_| true, deadline);
         authentication.map(Ok).boxed()
     };
     let member = match provider::call(&app, mounted, &caller, directory::TIMEOUT, authenticate).await? {
@@ -80,7 +85,9 @@ async fn login(call: PublicCall, username: PathParameter, body: Body) -> Result<
         }
     };
     let permissions = Permissions::of(&app, mounted, directory.config(), &member).await?;
-    let basis = config.add_precondition(AuthzPreconditions::default(), &app, address.namespace_path()).await?;
+    let basis = config
+        .add_precondition(AuthzPreconditions::default(), &app, address.namespace_path())
+        .await?;
     caller.basis = permissions.guard(basis, &app, mounted).await?;
     let secret = RenewalSecret::encode(&directory, typed_name, &password);
     issue_with_secret(&app, &caller, &address, auth_result(member, permissions), secret).await

@@ -63,8 +63,18 @@ impl Mapping for GroupMapping {
 
 impl Mapping for UserMapping {
     const FIELDS: &'static [Field] = &[
-        field("policies", Kind::Texts, "The user's policies, in addition to those of their groups.").reset_if_omitted(),
-        field("groups", Kind::Texts, "The user's groups, in addition to those of the directory.").reset_if_omitted(),
+        field(
+            "policies",
+            Kind::Texts,
+            "The user's policies, in addition to those of their groups.",
+        )
+        .reset_if_omitted(),
+        field(
+            "groups",
+            Kind::Texts,
+            "The user's groups, in addition to those of the directory.",
+        )
+        .reset_if_omitted(),
     ];
 
     fn from_fields(fields: &Fields, config: &Config) -> Result<Self, VaultError> {
@@ -106,39 +116,62 @@ impl Record for UserMapping {
 }
 
 /// A list field, normalized, sorted and without duplicates.
-fn names(fields: &Fields, field: &'static str, normalize: impl Fn(&str) -> String) -> Result<Vec<String>, VaultError> {
+fn names(
+    fields: &Fields,
+    field: &'static str,
+    normalize: impl Fn(&str) -> String,
+) -> Result<Vec<String>, VaultError> {
     let names = fields.strings(field)?.unwrap_or_default();
-    let names = names.iter().map(|name| normalize(name.trim())).filter(|name| !name.is_empty());
+    let names = names
+        .iter()
+        .map(|name| normalize(name.trim()))
+        .filter(|name| !name.is_empty());
     let names: BTreeSet<String> = names.collect();
     let is_valid = |name: &String| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
     if names.len() > ITEMS_MAX || !names.iter().all(is_valid) {
-        let reason = format!("it can have at most {ITEMS_MAX} names of {NAME_BYTES_MAX} bytes, without control characters");
+        let reason = format!(
+            "it can have at most {ITEMS_MAX} names of {NAME_BYTES_MAX} bytes, without control characters"
+        );
         return Err(VaultError::field(field, reason));
     }
     Ok(names.into_iter().collect())
 }
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let groups = || RouteSpec::new("Lists the groups that have a mapping.").list(List, records::list::<GroupMapping>);
-    let users = || RouteSpec::new("Lists the users who have a mapping.").list(List, records::list::<UserMapping>);
+    let groups =
+        || RouteSpec::new("Lists the groups that have a mapping.").list(List, records::list::<GroupMapping>);
+    let users =
+        || RouteSpec::new("Lists the users who have a mapping.").list(List, records::list::<UserMapping>);
     vec![
         ("/auth-ldap/groups", groups()),
         ("/auth-ldap/groups/", groups()),
-        ("/auth-ldap/groups/{*name}", route::<GroupMapping>("The policies of a group of the directory.")),
+        (
+            "/auth-ldap/groups/{*name}",
+            route::<GroupMapping>("The policies of a group of the directory."),
+        ),
         ("/auth-ldap/users", users()),
         ("/auth-ldap/users/", users()),
-        ("/auth-ldap/users/{*name}", route::<UserMapping>("Additional policies and groups of a user of the directory.")),
+        (
+            "/auth-ldap/users/{*name}",
+            route::<UserMapping>("Additional policies and groups of a user of the directory."),
+        ),
     ]
 }
 
 fn route<M: Mapping>(description: &'static str) -> RouteSpec {
-    RouteSpec::new(description).read(Info, read::<M>).write(Put, write::<M>).delete(Delete, delete::<M>).fields(M::FIELDS)
+    RouteSpec::new(description)
+        .read(Info, read::<M>)
+        .write(Put, write::<M>)
+        .delete(Delete, delete::<M>)
+        .fields(M::FIELDS)
 }
 
 /// A mapping's path in lowercase, so that no other spelling evades a `deny` on it.
 pub(crate) fn lowercase_path(path: &str) -> Option<String> {
     let is_mapping = path.starts_with("groups/") || path.starts_with("users/");
-    is_mapping.then(|| path.to_lowercase()).filter(|lowercase_path| lowercase_path != path)
+    is_mapping
+        .then(|| path.to_lowercase())
+        .filter(|lowercase_path| lowercase_path != path)
 }
 
 /// The mount's configuration, and the name under which it stores the mapping in a path.
@@ -147,7 +180,10 @@ async fn resolve(call: &Call, name: &PathParameter) -> Result<(Arc<Config>, Stri
     let config = config.map(|config| config.record).unwrap_or_default();
     let name = config.mapping_name(name.as_str());
     if name.len() > NAME_BYTES_MAX {
-        return Err(VaultError::field("name", format!("it has more than {NAME_BYTES_MAX} bytes")));
+        return Err(VaultError::field(
+            "name",
+            format!("it has more than {NAME_BYTES_MAX} bytes"),
+        ));
     }
     Ok((config, name))
 }
@@ -167,16 +203,26 @@ async fn write<M: Mapping>(call: Call, name: PathParameter, body: Body) -> Resul
 async fn delete<M: Mapping>(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let (_, stored_name) = resolve(&call, &name).await?;
     // A mapping from a time with `case_sensitive_names` is listed, so it must be possible to delete it.
-    let is_leftover = stored_name != name.as_str() && find::<M>(&call.app, &call.address.mounted, name.as_str()).await?.is_some();
+    let is_leftover = stored_name != name.as_str()
+        && find::<M>(&call.app, &call.address.mounted, name.as_str())
+            .await?
+            .is_some();
     records::delete::<M>(&call, if is_leftover { name.as_str() } else { &stored_name }).await
 }
 
 /// Reads a mapping from this node's state.
-pub(crate) async fn find<R: Record>(app: &AppState, mounted: &LocatedMount, name: &str) -> Result<Option<Arc<R>>, OperationError> {
+pub(crate) async fn find<R: Record>(
+    app: &AppState,
+    mounted: &LocatedMount,
+    name: &str,
+) -> Result<Option<Arc<R>>, OperationError> {
     if name.len() > NAME_BYTES_MAX {
         return Ok(None);
     }
     let name = format!("{}/{name}", mounted.mount.accessor);
-    let lookup = app.operations.registry().lookup::<R>(&mounted.namespace.home, &name, app.deadline());
+    let lookup = app
+        .operations
+        .registry()
+        .lookup::<R>(&mounted.namespace.home, &name, app.deadline());
     Ok(lookup.await?.record)
 }

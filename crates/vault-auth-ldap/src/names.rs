@@ -22,7 +22,10 @@ pub(crate) fn fold(name: &str) -> String {
     let name = steps.fold(name.to_owned(), |name, folds_case| {
         x520prep(&name, folds_case).map(String::from).unwrap_or(name)
     });
-    name.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ")
+    name.to_lowercase()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// The directory's spelling of a typed name: one of the entry's values, or the part of one before `@`.
@@ -31,7 +34,9 @@ pub(crate) fn stored_spelling<'a>(typed_name: &str, values: &[&'a str]) -> Optio
     let folded_name = fold(typed_name);
     // Normalizing is slow, and only a few values can be names.
     let candidates = values.iter().copied().chain(local_parts);
-    candidates.filter(|value| value.len() <= USERNAME_BYTES_MAX).find(|value| fold(value) == folded_name)
+    candidates
+        .filter(|value| value.len() <= USERNAME_BYTES_MAX)
+        .find(|value| fold(value) == folded_name)
 }
 
 /// The value of a DN's first attribute whose type satisfies `is_wanted`. `None` if there is none, or the text is not a DN.
@@ -84,7 +89,13 @@ mod tests {
 
     #[test]
     fn spellings_fold_to_one_name() {
-        for name in ["Ann Lee", " ANN   lee ", "ａnn\u{a0}lee", "an\u{ad}n le\u{200b}e", "𝐀nn lee"] {
+        for name in [
+            "Ann Lee",
+            " ANN   lee ",
+            "ａnn\u{a0}lee",
+            "an\u{ad}n le\u{200b}e",
+            "𝐀nn lee",
+        ] {
             assert_eq!(fold(name), "ann lee", "{name}");
         }
         assert_eq!(fold("STRASSE e\u{301}"), fold("straße É"));

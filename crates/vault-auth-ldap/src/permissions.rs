@@ -32,7 +32,12 @@ pub(crate) struct Permissions {
 
 impl Permissions {
     /// Reads the mappings after a read barrier, because the directory may have taken seconds.
-    pub(crate) async fn of(app: &AppState, mounted: &LocatedMount, config: &Config, member: &Member) -> Result<Self, OperationError> {
+    pub(crate) async fn of(
+        app: &AppState,
+        mounted: &LocatedMount,
+        config: &Config,
+        member: &Member,
+    ) -> Result<Self, OperationError> {
         app.cluster.read_barrier(app.deadline()).await?;
         let username = config.mapping_name(&member.name);
         let user_mapping = mappings::find::<UserMapping>(app, mounted, &username).await?;
@@ -84,8 +89,14 @@ async fn guard_mapping<R: Record + PartialEq>(
     name: &str,
     mapping: &Arc<R>,
 ) -> Result<AuthzPreconditions, OperationError> {
-    let (home, name) = (&mounted.namespace.home, format!("{}/{name}", mounted.mount.accessor));
+    let (home, name) = (
+        &mounted.namespace.home,
+        format!("{}/{name}", mounted.mount.accessor),
+    );
     let current = login_preconditions::find::<R>(app, home, name, app.deadline()).await?;
     let current = current.filter(|current| current.record == *mapping);
-    current.ok_or(OperationError::JudgedAnew)?.add_precondition(basis, app, home).await
+    current
+        .ok_or(OperationError::JudgedAnew)?
+        .add_precondition(basis, app, home)
+        .await
 }

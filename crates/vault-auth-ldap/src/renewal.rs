@@ -33,7 +33,9 @@ impl RenewalSecret {
         let secret = Self {
             username: username.to_owned(),
             password: password.to_owned(),
-            servers: servers.map(|server| (server.to_string(), directory.config().protection(server))).collect(),
+            servers: servers
+                .map(|server| (server.to_string(), directory.config().protection(server)))
+                .collect(),
         };
         Zeroizing::new(String::from_utf8_lossy(&plaintext::json(&secret)).into_owned())
     }
@@ -41,10 +43,17 @@ impl RenewalSecret {
 
 pub(crate) fn recheck(recheck: Recheck<'_>) -> RecheckFuture<'_> {
     Box::pin(async move {
-        let Recheck { app, caller, mounted, .. } = recheck;
-        let secret = recheck.secret.and_then(|secret| serde_json::from_str::<RenewalSecret>(secret).ok());
-        let secret = secret.ok_or_else(|| invalid("the token has no stored password to renew it with: log in again"))?;
-        let config = Config::load(app, mounted).await?.filter(|config| config.record.is_complete());
+        let Recheck {
+            app, caller, mounted, ..
+        } = recheck;
+        let secret = recheck
+            .secret
+            .and_then(|secret| serde_json::from_str::<RenewalSecret>(secret).ok());
+        let secret = secret
+            .ok_or_else(|| invalid("the token has no stored password to renew it with: log in again"))?;
+        let config = Config::load(app, mounted)
+            .await?
+            .filter(|config| config.record.is_complete());
         let config = config.ok_or_else(not_configured_error)?.record;
         let directory = Directory::new(app, mounted, &config)?;
         let is_allowed = |server: &Server| {
@@ -52,10 +61,17 @@ pub(crate) fn recheck(recheck: Recheck<'_>) -> RecheckFuture<'_> {
             protection_at_login.is_some_and(|protection| *protection <= config.protection(server))
         };
         if !directory.servers().iter().any(is_allowed) {
-            return Err(invalid("the LDAP servers or their TLS settings have changed since the login: log in again"));
+            return Err(invalid(
+                "the LDAP servers or their TLS settings have changed since the login: log in again",
+            ));
         }
         let credentials = (secret.username.as_str(), secret.password.as_str());
-        let authenticate = |deadline| directory.authenticate(credentials, None, &is_allowed, deadline).map(Ok).boxed();
+        let authenticate = |deadline| {
+            directory
+                .authenticate(credentials, None, &is_allowed, deadline)
+                .map(Ok)
+                .boxed()
+        };
         let member = provider::call(app, mounted, caller, directory::TIMEOUT, authenticate).await?;
         let member = member.map_err(|error| match error {
             AuthenticationError::Other(error) => error,

@@ -46,7 +46,9 @@ impl Config {
         let text = self.user_filter_text(marker).unwrap_or_default();
         for (attribute, value) in text.split('(').filter_map(|item| item.split_once('=')) {
             let attribute = attribute.split(':').next().unwrap_or_default();
-            let is_known = attributes.iter().any(|known| known.eq_ignore_ascii_case(attribute));
+            let is_known = attributes
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(attribute));
             if value.contains(marker) && is_attribute_name(attribute) && !is_known {
                 attributes.push(attribute.to_owned());
             }
@@ -57,10 +59,14 @@ impl Config {
     pub(super) fn check_filters(&self) -> Result<(), VaultError> {
         let check = |field, text: Result<String, String>| {
             let text = text.map_err(|reason| VaultError::field(field, reason))?;
-            Filter::parse(&text).map(|_| text).ok_or_else(|| VaultError::field(field, NOT_A_FILTER))
+            Filter::parse(&text)
+                .map(|_| text)
+                .ok_or_else(|| VaultError::field(field, NOT_A_FILTER))
         };
         check("groupfilter", self.group_filter_text("alice", "cn=alice"))?;
-        if check("userfilter", self.user_filter_text("alice"))? == check("userfilter", self.user_filter_text("bob"))? {
+        if check("userfilter", self.user_filter_text("alice"))?
+            == check("userfilter", self.user_filter_text("bob"))?
+        {
             let reason = "it must use {{.Username}}; otherwise one user could log in under any name";
             return Err(VaultError::field("userfilter", reason));
         }
@@ -101,13 +107,20 @@ impl Config {
 fn render(template: &str, values: [(&str, &str); 2]) -> Result<String, String> {
     let [(first, first_value), (second, second_value)] = values;
     NameTemplate::parse(template, &[first, second])
-        .and_then(|template| template.render(&[(first, &ldap_escape(first_value)), (second, &ldap_escape(second_value))]))
+        .and_then(|template| {
+            template.render(&[
+                (first, &ldap_escape(first_value)),
+                (second, &ldap_escape(second_value)),
+            ])
+        })
         .map_err(|error| error.to_string())
 }
 
 fn parse(field: &str, text: Result<String, String>) -> Result<Filter, LdapError> {
     let filter = text.ok().and_then(|text| Filter::parse(&text));
-    filter.ok_or_else(|| LdapError::Mismatch(format!("{field} does not render as an LDAP filter for this user")))
+    filter.ok_or_else(|| {
+        LdapError::Mismatch(format!("{field} does not render as an LDAP filter for this user"))
+    })
 }
 
 #[cfg(test)]
@@ -117,10 +130,16 @@ mod tests {
     #[test]
     fn values_stay_text() {
         let config = Config::default();
-        assert_eq!(config.user_filter_text("*)(a=\\").unwrap(), r"(cn=\2a\29\28a=\5c)");
+        assert_eq!(
+            config.user_filter_text("*)(a=\\").unwrap(),
+            r"(cn=\2a\29\28a=\5c)"
+        );
         let text = config.group_filter_text("{{.UserDN}}", r"cn=a\, (b)*").unwrap();
         let dn = r"cn=a\5c, \28b\29\2a";
-        assert_eq!(text, format!("(|(memberUid={{{{.UserDN}}}})(member={dn})(uniqueMember={dn}))"));
+        assert_eq!(
+            text,
+            format!("(|(memberUid={{{{.UserDN}}}})(member={dn})(uniqueMember={dn}))")
+        );
     }
 
     #[test]

@@ -143,7 +143,10 @@ impl Record for Config {
 
 impl Config {
     /// Reads a mount's configuration after a read barrier.
-    pub(crate) async fn load(app: &AppState, mounted: &LocatedMount) -> Result<Option<LoginRecord<Self>>, OperationError> {
+    pub(crate) async fn load(
+        app: &AppState,
+        mounted: &LocatedMount,
+    ) -> Result<Option<LoginRecord<Self>>, OperationError> {
         let name = format!("{}/{RECORD_NAME}", mounted.mount.accessor);
         login_preconditions::find_after_barrier(app, &mounted.namespace.home, name, app.deadline()).await
     }
@@ -179,12 +182,18 @@ impl Config {
     /// The protocol's number for `dereference_aliases`.
     pub(crate) fn dereference(&self) -> u32 {
         let mut modes = DEREFERENCE_MODES.iter().zip(0..);
-        modes.find(|(mode, _)| **mode == self.dereference_aliases).map_or(0, |(_, number)| number)
+        modes
+            .find(|(mode, _)| **mode == self.dereference_aliases)
+            .map_or(0, |(_, number)| number)
     }
 
     /// The name of the mapping for a user or group.
     pub(crate) fn mapping_name(&self, name: &str) -> String {
-        if self.is_case_sensitive { name.to_owned() } else { name.to_lowercase() }
+        if self.is_case_sensitive {
+            name.to_owned()
+        } else {
+            name.to_lowercase()
+        }
     }
 
     /// The configuration with the settings of a request. Unless `may_redirect`, stored credentials stay with their servers.
@@ -195,7 +204,10 @@ impl Config {
         config.url.make_ascii_lowercase();
         config.user_attribute.make_ascii_lowercase();
         config.check()?;
-        for (field, credential) in [("bindpass", &self.bind_password), ("client_tls_key", &self.client_key)] {
+        for (field, credential) in [
+            ("bindpass", &self.bind_password),
+            ("client_tls_key", &self.client_key),
+        ] {
             let is_reused = !credential.0.is_empty() && !fields.has(field);
             if is_reused && !may_redirect && config.exposes_credentials_of(self)? {
                 return Err(invalid(format!(
@@ -231,31 +243,51 @@ impl Config {
             ("groupattr", &self.group_attribute, TEXT_BYTES_MAX),
             ("schema", &self.informational.schema, TEXT_BYTES_MAX),
             ("rotation_url", &self.informational.rotation_url, TEXT_BYTES_MAX),
-            ("password_policy", &self.informational.password_policy, TEXT_BYTES_MAX),
+            (
+                "password_policy",
+                &self.informational.password_policy,
+                TEXT_BYTES_MAX,
+            ),
             ("certificate", &self.ca_certificates, PEM_BYTES_MAX),
             ("client_tls_cert", &self.client_certificate, PEM_BYTES_MAX),
             ("client_tls_key", &self.client_key.0, PEM_BYTES_MAX),
         ] {
             if text.len() > bytes_max {
-                return Err(VaultError::field(field, format!("it has more than {bytes_max} bytes")));
+                return Err(VaultError::field(
+                    field,
+                    format!("it has more than {bytes_max} bytes"),
+                ));
             }
         }
         for (field, value, choices) in [
             ("tls_min_version", self.tls_min_version.as_str(), tls::VERSIONS),
             ("tls_max_version", &self.tls_max_version, tls::VERSIONS),
-            ("dereference_aliases", or_default(&self.dereference_aliases, "never"), DEREFERENCE_MODES),
+            (
+                "dereference_aliases",
+                or_default(&self.dereference_aliases, "never"),
+                DEREFERENCE_MODES,
+            ),
         ] {
             if !choices.contains(&value) {
-                return Err(VaultError::field(field, format!("it must be one of {}", choices.join(", "))));
+                return Err(VaultError::field(
+                    field,
+                    format!("it must be one of {}", choices.join(", ")),
+                ));
             }
         }
-        for (field, attribute) in [("userattr", self.user_attribute()), ("groupattr", self.group_attribute())] {
+        for (field, attribute) in [
+            ("userattr", self.user_attribute()),
+            ("groupattr", self.group_attribute()),
+        ] {
             if !is_attribute_name(attribute) {
                 return Err(VaultError::field(field, "it is not the name of an attribute"));
             }
         }
         if i32::try_from(self.page_size).is_err() {
-            return Err(VaultError::field("max_page_size", format!("it is above {}", i32::MAX)));
+            return Err(VaultError::field(
+                "max_page_size",
+                format!("it is above {}", i32::MAX),
+            ));
         }
         self.servers()?;
         self.check_filters()?;
@@ -282,7 +314,8 @@ impl Config {
         let filter = self.user_filter.to_ascii_lowercase();
         let names_attribute = filter.contains(".userattr") || filter.contains(self.user_attribute());
         if self.has_custom_user_filter() && !names_attribute && !self.uses_username_as_alias {
-            let warning = "userfilter does not use userattr: users with the same value of userattr share an entity";
+            let warning =
+                "userfilter does not use userattr: users with the same value of userattr share an entity";
             warnings.push(warning.to_owned());
         }
         warnings

@@ -53,7 +53,9 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     // The last run of `update` is the one that takes effect.
     let last_result = Mutex::new(Ok(Vec::new()));
     let update = |stored_config: Option<&Config>| {
-        let result = stored_config.unwrap_or(&Config::default()).updated(&fields, has_sudo);
+        let result = stored_config
+            .unwrap_or(&Config::default())
+            .updated(&fields, has_sudo);
         let mut last_result = last_result.lock().unwrap_or_else(PoisonError::into_inner);
         match result {
             Ok(config) => {

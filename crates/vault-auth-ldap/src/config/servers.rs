@@ -18,11 +18,15 @@ impl Server {
     /// Parses comma-separated URLs in lowercase.
     pub(super) fn parse_all(urls: &str) -> Result<Vec<Self>, VaultError> {
         // The error does not quote the URL, which could contain a password.
-        let reason = "it must be ldap://HOST[:PORT] or ldaps://HOST[:PORT], or several of them separated by commas";
+        let reason =
+            "it must be ldap://HOST[:PORT] or ldaps://HOST[:PORT], or several of them separated by commas";
         let servers: Option<Vec<Self>> = urls.split(',').map(Self::parse).collect();
         let servers = servers.ok_or_else(|| VaultError::field("url", reason))?;
         if servers.len() > SERVERS_MAX {
-            return Err(VaultError::field("url", format!("it has more than {SERVERS_MAX} servers")));
+            return Err(VaultError::field(
+                "url",
+                format!("it has more than {SERVERS_MAX} servers"),
+            ));
         }
         Ok(servers)
     }
@@ -35,7 +39,9 @@ impl Server {
         };
         let authority = rest.strip_suffix('/').unwrap_or(rest);
         let (host, port) = match authority.strip_prefix('[') {
-            Some(rest) => rest.split_once(']').filter(|(host, _)| host.parse::<Ipv6Addr>().is_ok())?,
+            Some(rest) => rest
+                .split_once(']')
+                .filter(|(host, _)| host.parse::<Ipv6Addr>().is_ok())?,
             None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
         };
         ServerName::try_from(host).ok()?;
@@ -70,7 +76,14 @@ mod tests {
     fn urls_have_a_scheme_a_host_and_a_port() {
         let servers = Server::parse_all("ldap://a.test, ldaps://b.test/,ldap://[2001:db8::1]:3268").unwrap();
         let urls: Vec<_> = servers.iter().map(ToString::to_string).collect();
-        assert_eq!(urls, ["ldap://a.test:389", "ldaps://b.test:636", "ldap://[2001:db8::1]:3268"]);
+        assert_eq!(
+            urls,
+            [
+                "ldap://a.test:389",
+                "ldaps://b.test:636",
+                "ldap://[2001:db8::1]:3268"
+            ]
+        );
         for url in [
             "a.test",
             "ldapi://%2frun%2fslapd",

@@ -37,7 +37,9 @@ impl Config {
     pub(crate) fn tls(&self) -> Result<ClientConfig, VaultError> {
         let allowed_range = self.tls_min_version.as_str()..=self.tls_max_version.as_str();
         if allowed_range.is_empty() {
-            return Err(invalid("'tls_max_version' must be greater than or equal to 'tls_min_version'"));
+            return Err(invalid(
+                "'tls_max_version' must be greater than or equal to 'tls_min_version'",
+            ));
         }
         let versions = [("tls12", &TLS12), ("tls13", &TLS13)].into_iter();
         let versions: Vec<_> = versions
@@ -52,11 +54,16 @@ impl Config {
             ("", "") => Ok(builder.with_no_client_auth()),
             ("", _) | (_, "") => Err(invalid("both client_tls_cert and client_tls_key must be set")),
             (chain, key) => {
-                let chain = pem::parse_certificates(chain).map_err(|error| VaultError::field("client_tls_cert", error))?;
-                let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-                    .map_err(|_| VaultError::field("client_tls_key", "it is not an unencrypted private key in PEM"))?;
+                let chain = pem::parse_certificates(chain)
+                    .map_err(|error| VaultError::field("client_tls_cert", error))?;
+                let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| {
+                    VaultError::field("client_tls_key", "it is not an unencrypted private key in PEM")
+                })?;
                 builder.with_client_auth_cert(chain, key).map_err(|error| {
-                    VaultError::field("client_tls_key", format!("it cannot be used with client_tls_cert: {error}"))
+                    VaultError::field(
+                        "client_tls_key",
+                        format!("it cannot be used with client_tls_cert: {error}"),
+                    )
                 })
             }
         }
@@ -69,6 +76,10 @@ impl Config {
                 .and_then(ServerTrust::only)
                 .map_err(|error| VaultError::field("certificate", error))?,
         };
-        Ok(if self.skips_verification { ServerTrust::unverified() } else { trust })
+        Ok(if self.skips_verification {
+            ServerTrust::unverified()
+        } else {
+            trust
+        })
     }
 }

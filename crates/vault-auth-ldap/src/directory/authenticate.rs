@@ -118,7 +118,10 @@ impl Directory {
                 continue;
             }
             let share = time_left / u32::try_from(indexes.len() - position).unwrap_or(1);
-            let result = match self.connect(server, share.max(SERVER_TIME_MIN).min(time_left)).await {
+            let result = match self
+                .connect(server, share.max(SERVER_TIME_MIN).min(time_left))
+                .await
+            {
                 Ok(mut session) => {
                     let result = session.authenticate(typed_name, password, lockout).await;
                     session.close();
@@ -148,7 +151,10 @@ impl Directory {
             self.demote(index);
         }
         count_authentication(Verdict::Failed);
-        Err(AuthenticationError::Other(provider::error("the LDAP directory", causes.join("; "))))
+        Err(AuthenticationError::Other(provider::error(
+            "the LDAP directory",
+            causes.join("; "),
+        )))
     }
 }
 
@@ -205,7 +211,9 @@ impl Session<'_> {
         let (config, typed_lockout_name) = (self.config, lockout_name(typed_name));
         let mut verified_user = None;
         let check = async {
-            if self.accepts(&direct_bind_name(config, typed_name), password).await?
+            if self
+                .accepts(&direct_bind_name(config, typed_name), password)
+                .await?
                 && let UserSearch::Found(user) = self.find_user(typed_name).await?
             {
                 // NAME@DOMAIN can be the UPN of another account than the one whose sAMAccountName is NAME.
@@ -220,7 +228,11 @@ impl Session<'_> {
         let user = verified_user.ok_or(REJECTED)?;
         // Failures were counted under the name that was typed, and an account can have several.
         if let Some(Lockout { app, address, .. }) = lockout {
-            for name in user.login_names.iter().filter(|name| **name != typed_lockout_name) {
+            for name in user
+                .login_names
+                .iter()
+                .filter(|name| **name != typed_lockout_name)
+            {
                 // "Locked out" would confirm the password.
                 Attempt::begin(app, address, name).await?.map_err(|_| REJECTED)?;
             }

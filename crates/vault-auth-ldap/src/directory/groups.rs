@@ -33,7 +33,10 @@ impl Session<'_> {
 
     async fn search_groups(&mut self, user: &User) -> Result<BTreeSet<String>, LdapError> {
         let config = self.config;
-        let (filter, attributes) = (config.group_filter(&user.name, &user.dn)?, [config.group_attribute()]);
+        let (filter, attributes) = (
+            config.group_filter(&user.name, &user.dn)?,
+            [config.group_attribute()],
+        );
         let search = Search {
             page_size: config.page_size,
             ..self.search_of(&config.group_dn, Scope::Subtree, &filter, &attributes)
@@ -53,8 +56,13 @@ impl Session<'_> {
 
     async fn token_groups(&mut self, user: &User) -> Result<BTreeSet<String>, LdapError> {
         let filter = Filter::any();
-        let entry = self.read("reading tokenGroups", &user.dn, &filter, &[TOKEN_GROUPS]).await?;
-        let sids = entry.iter().flat_map(|entry| entry.values(TOKEN_GROUPS)).map(format_sid);
+        let entry = self
+            .read("reading tokenGroups", &user.dn, &filter, &[TOKEN_GROUPS])
+            .await?;
+        let sids = entry
+            .iter()
+            .flat_map(|entry| entry.values(TOKEN_GROUPS))
+            .map(format_sid);
         let sids: Vec<String> = sids.collect::<Option<_>>().ok_or(LdapError::Malformed)?;
         // Every account has a primary group.
         if sids.is_empty() {
@@ -65,7 +73,9 @@ impl Session<'_> {
         let mut groups = BTreeSet::new();
         for sid in sids {
             // The SID of another domain's group, or one from a SID history, has no entry here.
-            let entry = self.read("reading a group", &format!("<SID={sid}>"), &filter, NO_ATTRIBUTES).await?;
+            let entry = self
+                .read("reading a group", &format!("<SID={sid}>"), &filter, NO_ATTRIBUTES)
+                .await?;
             groups.extend(entry.map(|entry| short_name(self.config, &entry.dn)));
         }
         Ok(groups)
@@ -80,7 +90,9 @@ fn check_count(count: usize) -> Result<(), LdapError> {
 }
 
 fn too_many_groups_error() -> LdapError {
-    LdapError::Mismatch(format!("the user has more than {GROUPS_MAX} groups: narrow groupdn or groupfilter"))
+    LdapError::Mismatch(format!(
+        "the user has more than {GROUPS_MAX} groups: narrow groupdn or groupfilter"
+    ))
 }
 
 /// The names of the groups that an entry of the group search stands for.
@@ -105,7 +117,9 @@ fn names_in(config: &Config, entry: &Entry, user_dn: &str) -> Result<Vec<String>
 
 /// The first `cn` of a DN. Any other text is returned as it is.
 fn short_name(config: &Config, text: &str) -> String {
-    let is_cn = |attribute: &str| attribute == "CN" || (!config.requires_uppercase_cn && attribute.eq_ignore_ascii_case("cn"));
+    let is_cn = |attribute: &str| {
+        attribute == "CN" || (!config.requires_uppercase_cn && attribute.eq_ignore_ascii_case("cn"))
+    };
     dn_value(text, is_cn).unwrap_or_else(|| text.to_owned())
 }
 
@@ -115,7 +129,9 @@ fn format_sid(bytes: &[u8]) -> Option<String> {
     let (sub_authorities, []) = rest.as_chunks::<4>() else {
         return None;
     };
-    let authority = authority.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+    let authority = authority
+        .iter()
+        .fold(0, |number, byte| number << 8 | u64::from(*byte));
     let mut sid = format!("S-{revision}-{authority}");
     for sub_authority in sub_authorities {
         write!(sid, "-{}", u32::from_le_bytes(*sub_authority)).ok()?;

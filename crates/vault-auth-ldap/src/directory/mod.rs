@@ -49,8 +49,15 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(app: &AppState, mounted: &Arc<LocatedMount>, config: &Arc<Config>) -> Result<Self, VaultError> {
-        let (namespace, is_for_development) = (mounted.namespace.path.as_str(), app.identifier.is_for_development());
+    pub(crate) fn new(
+        app: &AppState,
+        mounted: &Arc<LocatedMount>,
+        config: &Arc<Config>,
+    ) -> Result<Self, VaultError> {
+        let (namespace, is_for_development) = (
+            mounted.namespace.path.as_str(),
+            app.identifier.is_for_development(),
+        );
         let connector = Connector::for_namespace(&app.outbound, namespace, is_for_development)
             .map_err(|error| provider::error("the LDAP server", error))?;
         let (servers, state) = (config.servers()?, app.mount_states.get::<MountState>(mounted));
@@ -96,7 +103,8 @@ impl Directory {
             request: limit(config.request_timeout_ms),
             total,
         };
-        let connection = Connection::open(&self.connector, &server.host, server.port, transport, timeouts).await?;
+        let connection =
+            Connection::open(&self.connector, &server.host, server.port, transport, timeouts).await?;
         Ok(Session::new(config, connection))
     }
 

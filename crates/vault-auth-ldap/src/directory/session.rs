@@ -49,7 +49,13 @@ impl<'a> Session<'a> {
     }
 
     /// A search without a size limit or paging.
-    pub(super) fn search_of<'s>(&self, base: &'s str, scope: Scope, filter: &'s Filter, attributes: &'s [&'s str]) -> Search<'s> {
+    pub(super) fn search_of<'s>(
+        &self,
+        base: &'s str,
+        scope: Scope,
+        filter: &'s Filter,
+        attributes: &'s [&'s str],
+    ) -> Search<'s> {
         Search {
             base,
             scope,

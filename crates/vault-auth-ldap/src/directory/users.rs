@@ -40,17 +40,30 @@ impl User {
         // A custom filter can match a part of a value, and a directory can hide the values.
         let can_be_absent = config.has_custom_user_filter() || values.is_empty();
         let is_plain = typed_name.is_ascii() && !typed_name.contains("  ");
-        let name = stored_spelling(typed_name, &values).or((can_be_absent && is_plain).then_some(typed_name))?;
+        let name =
+            stored_spelling(typed_name, &values).or((can_be_absent && is_plain).then_some(typed_name))?;
         let typed_upn = format!("{typed_name}@{}", config.upn_domain);
-        let upn = entry.texts(UPN_ATTRIBUTE).next().and_then(|upn| upn.rsplit_once('@'));
+        let upn = entry
+            .texts(UPN_ATTRIBUTE)
+            .next()
+            .and_then(|upn| upn.rsplit_once('@'));
         let upn_name = upn.filter(|(_, domain)| domain.eq_ignore_ascii_case(&config.upn_domain));
-        let login_names = upn_name.map(|(name, _)| name).into_iter().chain(entry.texts(ACCOUNT_NAME_ATTRIBUTE).next());
+        let login_names = upn_name
+            .map(|(name, _)| name)
+            .into_iter()
+            .chain(entry.texts(ACCOUNT_NAME_ATTRIBUTE).next());
         Some(Self {
             login_names: login_names.map(lockout_name).collect(),
             dn: entry.dn.clone(),
             name: name.to_owned(),
-            identifier: entry.texts(config.user_attribute()).next().filter(|text| !text.is_empty()).map(str::to_owned),
-            has_typed_upn: entry.texts(UPN_ATTRIBUTE).any(|upn| upn.eq_ignore_ascii_case(&typed_upn)),
+            identifier: entry
+                .texts(config.user_attribute())
+                .next()
+                .filter(|text| !text.is_empty())
+                .map(str::to_owned),
+            has_typed_upn: entry
+                .texts(UPN_ATTRIBUTE)
+                .any(|upn| upn.eq_ignore_ascii_case(&typed_upn)),
         })
     }
 
@@ -60,7 +73,9 @@ impl User {
             return Ok(self.name.clone());
         }
         self.identifier.clone().ok_or_else(|| {
-            LdapError::Mismatch("the user's entry has no readable value of userattr, which names the alias".to_owned())
+            LdapError::Mismatch(
+                "the user's entry has no readable value of userattr, which names the alias".to_owned(),
+            )
         })
     }
 
@@ -80,7 +95,12 @@ pub(super) fn lockout_name(name: &str) -> String {
 /// The name with which a user binds if there is no search before.
 pub(super) fn direct_bind_name(config: &Config, typed_name: &str) -> String {
     match config.upn_domain.as_str() {
-        "" => format!("{}={},{}", config.user_attribute(), dn_escape(typed_name), config.user_dn),
+        "" => format!(
+            "{}={},{}",
+            config.user_attribute(),
+            dn_escape(typed_name),
+            config.user_dn
+        ),
         domain => format!("{}@{domain}", dn_escape(typed_name)),
     }
 }
@@ -89,14 +109,23 @@ impl Session<'_> {
     /// Finds the entry of a user, with the permissions of the last bind.
     pub(crate) async fn find_user(&mut self, typed_name: &str) -> Result<UserSearch, LdapError> {
         let config = self.config;
-        if config.searches_first() {
-            return self.search_user(&config.user_filter(typed_name)?, typed_name).await;
+        if config.upn_domain.is_empty() && config.searches_first() {
+            return self
+                .search_user(&config.user_filter(typed_name)?, typed_name)
+                .await;
         }
         if config.upn_domain.is_empty() {
-            return self.read_user(&direct_bind_name(config, typed_name), typed_name).await;
+            return self
+                .read_user(&direct_bind_name(config, typed_name), typed_name)
+                .await;
         }
-        match self.search_user(&config.standard_user_filter(typed_name)?, typed_name).await? {
-            UserSearch::Found(user) if config.has_custom_user_filter() => self.read_user(&user.dn, typed_name).await,
+        match self
+            .search_user(&config.standard_user_filter(typed_name)?, typed_name)
+            .await?
+        {
+            UserSearch::Found(user) if config.has_custom_user_filter() => {
+                self.read_user(&user.dn, typed_name).await
+            }
             user_search => Ok(user_search),
         }
     }
@@ -114,7 +143,9 @@ impl Session<'_> {
             return Ok(UserSearch::Ambiguous);
         }
         require_success("the search in userdn", outcome)?;
-        let user = entries.first().and_then(|entry| User::from_entry(config, entry, &attributes, typed_name));
+        let user = entries
+            .first()
+            .and_then(|entry| User::from_entry(config, entry, &attributes, typed_name));
         Ok(user.map_or(UserSearch::NotFound, UserSearch::Found))
     }
 
@@ -127,7 +158,9 @@ impl Session<'_> {
             true => config.user_filter(typed_name)?,
             false => Filter::any(),
         };
-        let entry = self.read("reading the user's entry", dn, &filter, &attributes).await?;
+        let entry = self
+            .read("reading the user's entry", dn, &filter, &attributes)
+            .await?;
         let user = entry.and_then(|entry| User::from_entry(config, &entry, &attributes, typed_name));
         Ok(user.map_or(UserSearch::NotFound, UserSearch::Found))
     }

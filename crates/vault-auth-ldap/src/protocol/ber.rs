@@ -46,13 +46,16 @@ pub(super) fn octets(bytes: impl AsRef<[u8]>) -> Element {
 pub(super) fn number(tag: u8, value: u32) -> Element {
     let bytes = u64::from(value).to_be_bytes();
     let is_redundant = |pair: &&[u8]| pair[0] == 0 && pair[1] < 0x80;
-    element(tag, &[&bytes[bytes.windows(2).take_while(is_redundant).count()..]])
+    element(
+        tag,
+        &[&bytes[bytes.windows(2).take_while(is_redundant).count()..]],
+    )
 }
 
 /// The number of length bytes that follow the first one.
 pub(super) fn further_length_bytes(first: u8) -> Result<usize, MalformedError> {
     match first {
-        ..0x80 => Ok(0),
+        0..=0x7f => Ok(0),
         0x81..=0x84 => Ok(usize::from(first - 0x80)),
         _ => Err(MalformedError),
     }
@@ -61,7 +64,9 @@ pub(super) fn further_length_bytes(first: u8) -> Result<usize, MalformedError> {
 pub(super) fn length(first: u8, further: &[u8]) -> usize {
     match further {
         [] => usize::from(first),
-        _ => further.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)),
+        _ => further
+            .iter()
+            .fold(0, |length, byte| length << 8 | usize::from(*byte)),
     }
 }
 
@@ -76,8 +81,12 @@ impl<'a> Reader<'a> {
     /// The tag and content of the next element.
     pub(super) fn any(&mut self) -> Result<(u8, &'a [u8]), MalformedError> {
         let (&[tag, first], rest) = self.0.split_first_chunk().ok_or(MalformedError)?;
-        let (further, rest) = rest.split_at_checked(further_length_bytes(first)?).ok_or(MalformedError)?;
-        let (content, rest) = rest.split_at_checked(length(first, further)).ok_or(MalformedError)?;
+        let (further, rest) = rest
+            .split_at_checked(further_length_bytes(first)?)
+            .ok_or(MalformedError)?;
+        let (content, rest) = rest
+            .split_at_checked(length(first, further))
+            .ok_or(MalformedError)?;
         self.0 = rest;
         Ok((tag, content))
     }
@@ -90,7 +99,9 @@ impl<'a> Reader<'a> {
 
     /// Like [`Self::content`], for an element that can be absent.
     pub(super) fn optional(&mut self, tag: u8) -> Result<Option<&'a [u8]>, MalformedError> {
-        (self.0.first() == Some(&tag)).then(|| self.content(tag)).transpose()
+        (self.0.first() == Some(&tag))
+            .then(|| self.content(tag))
+            .transpose()
     }
 
     pub(super) fn nested(&mut self, tag: u8) -> Result<Self, MalformedError> {
@@ -104,9 +115,9 @@ impl<'a> Reader<'a> {
     /// An integer or an enumerated value that is not negative. Without content it is malformed: 0 would mean success.
     pub(super) fn number(&mut self, tag: u8) -> Result<u32, MalformedError> {
         match self.content(tag)? {
-            bytes @ [..0x80, ..] if bytes.len() <= 4 => {
-                Ok(bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)))
-            }
+            bytes @ [..0x80, ..] if bytes.len() <= 4 => Ok(bytes
+                .iter()
+                .fold(0, |number, byte| number << 8 | u32::from(*byte))),
             _ => Err(MalformedError),
         }
     }
@@ -122,7 +133,11 @@ mod tests {
             assert_eq!(*number(INTEGER, value), expected);
             assert_eq!(Reader(expected).number(INTEGER), Ok(value));
         }
-        for (length, header) in [(127, &[4, 127][..]), (128, &[4, 0x81, 128]), (256, &[4, 0x82, 1, 0])] {
+        for (length, header) in [
+            (127, &[4, 127][..]),
+            (128, &[4, 0x81, 128]),
+            (256, &[4, 0x82, 1, 0]),
+        ] {
             let encoded = octets(vec![7; length]);
             assert!(encoded.starts_with(header));
             assert_eq!(Reader(&encoded).content(OCTETS).map(<[u8]>::len), Ok(length));
@@ -131,7 +146,13 @@ mod tests {
 
     #[test]
     fn empty_negative_long_and_truncated_numbers_are_malformed() {
-        for bytes in [&[2, 0][..], &[2, 1, 0x80], &[2, 5, 1, 0, 0, 0, 0], &[2, 2, 0], &[2, 0x80, 0, 0]] {
+        for bytes in [
+            &[2, 0][..],
+            &[2, 1, 0x80],
+            &[2, 5, 1, 0, 0, 0, 0],
+            &[2, 2, 0],
+            &[2, 0x80, 0, 0],
+        ] {
             assert_eq!(Reader(bytes).number(INTEGER), Err(MalformedError), "{bytes:?}");
         }
     }

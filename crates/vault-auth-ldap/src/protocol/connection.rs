@@ -54,7 +54,12 @@ impl Channel {
         }
     }
 
-    async fn open(connector: &Connector, host: &str, port: u16, transport: Transport) -> Result<Self, LdapError> {
+    async fn open(
+        connector: &Connector,
+        host: &str,
+        port: u16,
+        transport: Transport,
+    ) -> Result<Self, LdapError> {
         let stream = connector.connect(host, port).await?;
         stream.set_nodelay(true)?;
         let mut channel = Self::new(stream);
@@ -73,7 +78,8 @@ impl Channel {
                 }
             }
         };
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| LdapError::Tls(error.to_string()))?;
+        let name =
+            ServerName::try_from(host.to_owned()).map_err(|error| LdapError::Tls(error.to_string()))?;
         channel.stream = Box::new(TlsConnector::from(tls).connect(name, channel.stream).await?);
         Ok(channel)
     }

@@ -51,9 +51,10 @@ impl From<MalformedError> for LdapError {
 impl From<io::Error> for LdapError {
     fn from(error: io::Error) -> Self {
         match tls_error(&error) {
-            Some(rustls::Error::InvalidCertificate(error)) => {
-                Self::Tls(format!("the server's certificate {}", certificate_problem(&error)))
-            }
+            Some(rustls::Error::InvalidCertificate(error)) => Self::Tls(format!(
+                "the server's certificate {}",
+                certificate_problem(&error)
+            )),
             Some(error) => Self::Tls(error.to_string()),
             None => Self::Interrupted(error.kind()),
         }

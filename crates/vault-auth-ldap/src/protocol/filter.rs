@@ -18,7 +18,11 @@ impl Filter {
             _ => Some(depth),
         })?;
         let mut bytes = BytesMut::new();
-        encode_into(&mut bytes, ldap3::parse_filter(text.trim()).ok()?.into_structure()).ok()?;
+        encode_into(
+            &mut bytes,
+            ldap3::parse_filter(text.trim()).ok()?.into_structure(),
+        )
+        .ok()?;
         Some(Self(bytes))
     }
 
@@ -54,7 +58,10 @@ mod fuzz {
     fn ldap_filters() {
         explore!(
             "ldap_filters",
-            ["(&(a=b*c*)(!(d>=\\2a)))", "(member:dn:1.2.840.113556.1.4.1941:=cn=a)"],
+            [
+                "(&(a=b*c*)(!(d>=\\2a)))",
+                "(member:dn:1.2.840.113556.1.4.1941:=cn=a)"
+            ],
             |input: &[u8]| {
                 let text = String::from_utf8_lossy(input);
                 let _ = Filter::parse(&text);

@@ -2,7 +2,10 @@
 
 use super::{
     Filter,
-    ber::{BOOLEAN, ENUMERATED, Element, INTEGER, MalformedError, Reader, SEQUENCE, SET, OCTETS, element, number, octets},
+    ber::{
+        BOOLEAN, ENUMERATED, Element, INTEGER, MalformedError, OCTETS, Reader, SEQUENCE, SET, element,
+        number, octets,
+    },
 };
 use std::fmt;
 
@@ -56,7 +59,10 @@ impl Request {
 
     pub(super) fn bind(name: &str, password: &str) -> Self {
         let password = element(FIRST_CHOICE, &[password.as_bytes()]);
-        Self::plain(BIND_REQUEST, &[&number(INTEGER, VERSION), &octets(name), &password])
+        Self::plain(
+            BIND_REQUEST,
+            &[&number(INTEGER, VERSION), &octets(name), &password],
+        )
     }
 
     pub(super) fn unbind() -> Self {
@@ -64,12 +70,19 @@ impl Request {
     }
 
     pub(super) fn start_tls() -> Self {
-        Self::plain(EXTENDED_REQUEST, &[&element(FIRST_CHOICE, &[START_TLS_OID.as_bytes()])])
+        Self::plain(
+            EXTENDED_REQUEST,
+            &[&element(FIRST_CHOICE, &[START_TLS_OID.as_bytes()])],
+        )
     }
 
     /// `cookie` is from the previous page, or empty.
     pub(super) fn search(search: &Search<'_>, cookie: &[u8]) -> Self {
-        let attributes: Vec<u8> = search.attributes.iter().flat_map(|name| octets(name).to_vec()).collect();
+        let attributes: Vec<u8> = search
+            .attributes
+            .iter()
+            .flat_map(|name| octets(name).to_vec())
+            .collect();
         let mut request = Self::plain(
             SEARCH_REQUEST,
             &[
@@ -166,13 +179,17 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn values<'a>(&'a self, attribute: &'a str) -> impl Iterator<Item = &'a [u8]> {
-        let attributes = self.attributes.iter().filter(|(name, _)| name.eq_ignore_ascii_case(attribute));
+        let attributes = self
+            .attributes
+            .iter()
+            .filter(|(name, _)| name.eq_ignore_ascii_case(attribute));
         attributes.flat_map(|(_, values)| values.iter().map(Vec::as_slice))
     }
 
     /// The attribute's values that are text.
     pub(crate) fn texts<'a>(&'a self, attribute: &'a str) -> impl Iterator<Item = &'a str> {
-        self.values(attribute).filter_map(|value| str::from_utf8(value).ok())
+        self.values(attribute)
+            .filter_map(|value| str::from_utf8(value).ok())
     }
 
     /// How much of [`VALUES_MAX`] the entry uses.
@@ -260,7 +277,9 @@ mod fuzz {
                   \xa0\x24\x30\x22\x04\x161.2.840.113556.1.4.319\x04\x08\x30\x06\x02\x01\x00\x04\x01c",
             ],
             |input: &[u8]| {
-                if let Ok((_, Response::Entry(entry))) = in_bounded_memory(input.len(), || Response::read(input)) {
+                if let Ok((_, Response::Entry(entry))) =
+                    in_bounded_memory(input.len(), || Response::read(input))
+                {
                     assert!(entry.weight() <= VALUES_MAX.min(input.len()));
                 }
             }
