@@ -25,6 +25,7 @@ pub(crate) static BACKENDS: Backends = Backends(&[
     &conclave_vault_auth_kubernetes::BACKEND,
     &conclave_vault_auth_cert::BACKEND,
     &conclave_vault_auth_aws::BACKEND,
+    &conclave_vault_auth_ldap::BACKEND,
 ]);
 
 /// Those of them that issue certificates.
