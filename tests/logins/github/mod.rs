@@ -1,1 +1,3 @@
-//! The GitHub auth method.
+//! GitHub logins.
+
+pub(crate) mod mock;
