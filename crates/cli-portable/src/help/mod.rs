@@ -9,7 +9,7 @@ use clap::{Command, builder::styling::Styles};
 /// The top-level commands by heading, in the order of the help.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Secrets", SECRET_COMMANDS),
-    ("Encryption and signing", &["transit", "pki", "ssh"]),
+    ("Encryption and signing", &["transit", "pki", "ssh", "identity"]),
     (
         "Dynamic credentials",
         &["database", "aws", "lease", "external-effects"],

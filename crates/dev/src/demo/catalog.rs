@@ -95,6 +95,10 @@ path "payments/data/prod/*" {
 path "transit/encrypt/orders" {
   capabilities = ["update"]
 }
+
+path "identity/oidc/token/warehouse" {
+  capabilities = ["read"]
+}
 "#,
     ),
     (

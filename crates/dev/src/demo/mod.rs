@@ -4,6 +4,7 @@
 
 mod catalog;
 mod certificates;
+mod identity_tokens;
 mod team;
 mod transit;
 
@@ -59,6 +60,8 @@ pub async fn fill_with_demo(cluster: &DevClusterInfo) -> Result<(), DevError> {
         certificates::issue_ssh(&ada, &applications).await?;
         team::add_team(&ada).await?;
         team::connect_applications(&ada, cluster).await?;
+        identity_tokens::issue_token(&ada, &applications).await?;
+        identity_tokens::register_client(&ada).await?;
         make_mistakes(&root, &linus).await?;
         enroll_devices(&root).await
     };

@@ -1,0 +1,268 @@
+//! `conclave identity key`.
+
+use crate::objects::{self, details, short_time};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use conclave_cli_admin::text::duration;
+use conclave_cli_connection::vault::{NamespaceArgs, VaultRequest, VaultSession};
+use conclave_cli_io::{
+    CliError,
+    input::Confirmation,
+    output::{Format, table},
+    units::parse_duration,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const KIND: &str = "key";
+
+/// List, set up and rotate the keys that sign tokens
+///
+/// Every namespace has the key `default`. Keys rotate automatically, and their private halves never leave the cluster.
+#[derive(Args, Debug)]
+pub(crate) struct Keys {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// List the keys
+    ///
+    /// A token needs `list` on key.
+    List {
+        #[command(flatten)]
+        scope: NamespaceArgs,
+    },
+    /// Show a key's settings, its public keys, and the roles and clients that use it
+    ///
+    /// A token needs `read` on key/NAME.
+    Show {
+        /// The key's name
+        name: String,
+        #[command(flatten)]
+        scope: NamespaceArgs,
+    },
+    /// Create a key, or change the given settings of one
+    ///
+    /// A token needs `read`, and `create` or `update`, on key/NAME.
+    Set {
+        /// The key's name
+        name: String,
+        #[command(flatten)]
+        settings: SettingArgs,
+        #[command(flatten)]
+        scope: NamespaceArgs,
+    },
+    /// Rotate a key now
+    ///
+    /// A token needs `update` on key/NAME/rotate.
+    Rotate {
+        /// The key's name
+        name: String,
+        /// Withdraw the public key that signed until now, so that its tokens stop verifying
+        #[arg(long)]
+        revoke: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        scope: NamespaceArgs,
+    },
+    /// Delete a key that no role or client uses
+    ///
+    /// A token needs `read` and `delete` on key/NAME.
+    Remove {
+        /// The key's name
+        name: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
+        scope: NamespaceArgs,
+    },
+}
+
+#[derive(Args, Debug)]
+struct SettingArgs {
+    /// The signature algorithm. A change rotates the key. Default: RS256
+    #[arg(long, value_parser = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA"])]
+    algorithm: Option<String>,
+    /// How long a key pair signs. Default: 24h
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    rotation_period: Option<Duration>,
+    /// How long a public key stays published after its rotation, which limits the TTL of tokens. Default: 24h
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    verification_ttl: Option<Duration>,
+    /// A client ID that may sign with it, or * for all. Repeatable; replaces the list. Default: *
+    #[arg(long = "allow", value_name = "CLIENT_ID", value_parser = NonEmptyStringValueParser::new())]
+    allowed_client_ids: Vec<String>,
+}
+
+/// A key as a list has it.
+#[derive(Deserialize, Serialize)]
+struct KeySummary {
+    algorithm: String,
+    rotation_period: u64,
+    verification_ttl: u64,
+    next_rotation_time: String,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Key {
+    #[serde(flatten)]
+    summary: KeySummary,
+    allowed_client_ids: Vec<String>,
+    roles: Vec<String>,
+    clients: Vec<String>,
+    public_keys: Vec<PublicKey>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct PublicKey {
+    kid: String,
+    algorithm: String,
+    state: String,
+    creation_time: String,
+    expiration_time: String,
+}
+
+impl Keys {
+    pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
+        let (Action::List { scope }
+        | Action::Show { scope, .. }
+        | Action::Set { scope, .. }
+        | Action::Rotate { scope, .. }
+        | Action::Remove { scope, .. }) = &self.action;
+        VaultSession::run(scope, format, async |session| match &self.action {
+            Action::List { .. } => list(session, format).await,
+            Action::Show { name, .. } => show(session, name, format).await,
+            Action::Set { name, settings, .. } => set(session, name, settings, format).await,
+            Action::Rotate {
+                name,
+                revoke,
+                confirmation,
+                ..
+            } => rotate(session, name, revoke.then_some(confirmation), format).await,
+            Action::Remove {
+                name, confirmation, ..
+            } => remove(session, name, confirmation, format).await,
+        })
+        .await
+    }
+}
+
+async fn list(session: &VaultSession, format: Format) -> Result<(), CliError> {
+    let keys = objects::list::<KeySummary>(session, KIND).await?;
+    let row = |(name, key): (&String, &KeySummary)| {
+        [
+            name.clone(),
+            key.algorithm.clone(),
+            duration(key.rotation_period),
+            duration(key.verification_ttl),
+            short_time(&key.next_rotation_time),
+        ]
+    };
+    let rows: Vec<[String; 5]> = keys.iter().map(row).collect();
+    format.print(&keys, || {
+        table(
+            ["KEY", "ALGORITHM", "ROTATION", "VERIFICATION", "NEXT ROTATION"],
+            &rows,
+        )
+    })
+}
+
+async fn show(session: &VaultSession, name: &str, format: Format) -> Result<(), CliError> {
+    let key: Key = objects::require(session, KIND, name).await?;
+    let allowed = match key.allowed_client_ids.is_empty() {
+        true => "none".to_owned(),
+        false => key.allowed_client_ids.join(", "),
+    };
+    let settings = details(&[
+        ("Algorithm", key.summary.algorithm.clone()),
+        ("Rotation period", duration(key.summary.rotation_period)),
+        ("Verification TTL", duration(key.summary.verification_ttl)),
+        ("Next rotation", short_time(&key.summary.next_rotation_time)),
+        ("Allowed client IDs", allowed),
+        ("Roles", key.roles.join(", ")),
+        ("Clients", key.clients.join(", ")),
+    ]);
+    let row = |key: &PublicKey| {
+        [
+            key.kid.clone(),
+            key.state.clone(),
+            short_time(&key.expiration_time),
+        ]
+    };
+    let rows: Vec<[String; 3]> = key.public_keys.iter().map(row).collect();
+    format.print(&key, || match rows.is_empty() {
+        true => format!("{settings}\n\nIts key pairs are generated when a role or client first names it."),
+        false => format!(
+            "{settings}\n\n{}",
+            table(["KEY ID", "STATE", "PUBLISHED UNTIL"], &rows)
+        ),
+    })
+}
+
+async fn set(
+    session: &VaultSession,
+    name: &str,
+    settings: &SettingArgs,
+    format: Format,
+) -> Result<(), CliError> {
+    let path = objects::path(KIND, name)?;
+    let is_new = session.read::<Value>(&path).await?.is_none();
+    // In Vault's API a new key allows no client, so it could not sign yet.
+    let allowed_client_ids = match settings.allowed_client_ids.is_empty() {
+        true => json!(is_new.then_some(["*"])),
+        false => json!(settings.allowed_client_ids),
+    };
+    let fields = json!({
+        "algorithm": settings.algorithm,
+        "rotation_period": settings.rotation_period.map(|period| period.as_secs()),
+        "verification_ttl": settings.verification_ttl.map(|ttl| ttl.as_secs()),
+        "allowed_client_ids": allowed_client_ids,
+    });
+    session
+        .send(objects::partial_write(&path, fields).long_running())
+        .await?;
+    let verb = if is_new { "created" } else { "updated" };
+    format.print(&json!({"name": name, "created": is_new}), || {
+        format!("The key {name} is {verb}.")
+    })
+}
+
+/// `revocation` is set if the tokens of the key pair that signed until now are to end.
+async fn rotate(
+    session: &VaultSession,
+    name: &str,
+    revocation: Option<&Confirmation>,
+    format: Format,
+) -> Result<(), CliError> {
+    let path = format!("{}/rotate", objects::path(KIND, name)?);
+    let (mut fields, mut consequence) = (json!({}), "Its tokens stay valid until they expire.");
+    if let Some(confirmation) = revocation {
+        confirmation.require(&format!(
+            "End all tokens that the key {name} has signed since its last rotation?"
+        ))?;
+        fields["verification_ttl"] = json!(0);
+        consequence = "Tokens since its previous rotation end as verifiers fetch the public keys again.";
+    }
+    session
+        .send(VaultRequest::write(&path, &fields).long_running())
+        .await?;
+    let report = json!({"name": name, "revoked": revocation.is_some()});
+    format.print(&report, || format!("The key {name} is rotated. {consequence}"))
+}
+
+async fn remove(
+    session: &VaultSession,
+    name: &str,
+    confirmation: &Confirmation,
+    format: Format,
+) -> Result<(), CliError> {
+    objects::require::<Value>(session, KIND, name).await?;
+    confirmation.require(&format!("Delete the key {name}, permanently?"))?;
+    session
+        .send(VaultRequest::delete(&objects::path(KIND, name)?).idempotent())
+        .await?;
+    format.print(&json!({ "name": name }), || format!("The key {name} is deleted."))
+}
