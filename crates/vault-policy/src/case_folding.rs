@@ -1,4 +1,4 @@
-//! Case folding for the case-insensitive names in paths: those of policies, entities, groups, users, roles
+//! Case folding for the case-insensitive names in paths: those of policies, entities, groups, users, roles, teams
 //! and CRLs. A rule for such a name applies to every spelling, so a deny cannot be bypassed and an allow does
 //! not miss.
 
@@ -13,7 +13,17 @@ const NAMES: [&str; 4] = [
 ];
 /// Prefixes that any path, such as a mount's, may follow, each with the segments that then precede a name.
 const NESTED_NAMES: [(&str, &[&str]); 2] = [
-    ("auth/", &["/role/", "/users/", "/certs/", "/crls/"]),
+    (
+        "auth/",
+        &[
+            "/role/",
+            "/users/",
+            "/certs/",
+            "/crls/",
+            "/groups/",
+            "/map/teams/",
+        ],
+    ),
     ("sys/locked-users/", &["/unlock/"]),
 ];
 
@@ -74,6 +84,8 @@ mod tests {
             ("auth/Apps/+/Web", "auth/Apps/+/web"),
             ("+/auth/Apps/role/Web", "+/auth/Apps/role/web"),
             ("+/auth/Apps/+/Web", "+/auth/Apps/+/web"),
+            ("auth/ldap/groups/Ops", "auth/ldap/groups/ops"),
+            ("auth/github/map/teams/Ops", "auth/github/map/teams/ops"),
             ("auth/cert/certs/Prod", "auth/cert/certs/prod"),
             ("auth/cert/crls/Corp", "auth/cert/crls/corp"),
             ("sys/locked-users/A/unlock/Ada", "sys/locked-users/A/unlock/ada"),

@@ -23,6 +23,9 @@ pub(crate) struct LoginAlias<'a> {
     pub(crate) groups: &'a [String],
 }
 
+/// The alias metadata that has the ID of a GitHub account.
+pub const GITHUB_USER_ID_KEY: &str = "github_user_id";
+
 /// The maximum number of groups that a login can report.
 pub(super) const GROUPS_MAX: usize = 1_024;
 /// The maximum length of an entity, alias or group name.
@@ -147,9 +150,15 @@ fn check_names(alias: &str, groups: &[String]) -> Result<(), OperationError> {
 
 impl LoginAlias<'_> {
     /// Aliases are found without regard to case, as in Vault, but OIDC subjects are case-sensitive. The role of single sign-on
-    /// has this key.
+    /// has this key. A GitHub name can pass to another account, which must not inherit the entity.
     fn is_other_subject(&self, alias: &Alias) -> bool {
-        self.role_metadata.contains_key(GROUPS_KEY) && alias.name != self.name
+        let user_ids = alias
+            .metadata
+            .get(GITHUB_USER_ID_KEY)
+            .zip(self.metadata.get(GITHUB_USER_ID_KEY));
+        (self.role_metadata.contains_key(GROUPS_KEY) && alias.name != self.name)
+            || (self.mount_accessor.starts_with("auth_github_")
+                && user_ids.is_some_and(|(stored_id, id)| stored_id != id))
     }
 
     /// Whether the stored alias already has all of this.

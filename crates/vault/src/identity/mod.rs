@@ -40,6 +40,7 @@ mod views;
 
 pub use alias_cleanup::alias_cleanup_hook;
 pub use entity::{audit_alias, audited_ids as audited_entity_ids, count as count_entities};
+pub use login::GITHUB_USER_ID_KEY;
 pub(crate) use login::{LoginAlias, find_or_create_entity, refresh_groups};
 pub use snapshot::EntitySnapshot;
 pub use template_values::TemplateValues;
