@@ -25,6 +25,7 @@ pub(crate) static BACKENDS: Backends = Backends(&[
     &conclave_vault_auth_kubernetes::BACKEND,
     &conclave_vault_auth_cert::BACKEND,
     &conclave_vault_auth_aws::BACKEND,
+    &conclave_vault_auth_github::BACKEND,
     &conclave_vault_auth_ldap::BACKEND,
 ]);
 
@@ -37,6 +38,7 @@ pub(crate) static CERTIFICATE_ENGINES: &[&CertificateEngine] = &[
 /// Describes the metrics that backends define themselves.
 pub(crate) fn register_metrics() {
     conclave_vault_auth_aws::register_metrics();
+    conclave_vault_auth_github::register_metrics();
     conclave_vault_database::register_metrics();
     conclave_vault_identity_tokens::register_metrics();
     conclave_vault_oidc_provider::metric_definitions::describe();
