@@ -15,12 +15,22 @@ impl<'a> Credentials<'a> {
     async fn of(application: &'a Application, user: &User) -> Self {
         let tokens = application.sign_in(user, json!({})).await;
         application.userinfo(&tokens).await.expect(200);
-        Self { application, tokens, code: application.code(user, json!({})).await }
+        Self {
+            application,
+            tokens,
+            code: application.code(user, json!({})).await,
+        }
     }
 
     async fn assert_ended(self, userinfo_status: u16, token_error: &str) {
-        self.application.userinfo(&self.tokens).await.expect(userinfo_status);
-        assert_eq!(self.application.exchange(&self.code, json!({})).await.json()["error"], token_error);
+        self.application
+            .userinfo(&self.tokens)
+            .await
+            .expect(userinfo_status);
+        assert_eq!(
+            self.application.exchange(&self.code, json!({})).await.json()["error"],
+            token_error
+        );
     }
 }
 
@@ -32,15 +42,27 @@ async fn write(root: &Vault, path: &str, body: Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn assignments_admit_users_and_every_removal_ends_their_access() {
     let (cluster, root) = one_node().await;
-    let (ada, bob) = (User::new(&root, "", "ada").await, User::new(&root, "", "bob").await);
+    let (ada, bob) = (
+        User::new(&root, "", "ada").await,
+        User::new(&root, "", "bob").await,
+    );
     let application = Application::register(&root, "", "wiki", json!({"assignments": []})).await;
     let assert_denied = async |user: &User| {
-        assert_oauth_error(&application.authorize(&user.vault, json!({})).await, 400, "access_denied");
+        assert_oauth_error(
+            &application.authorize(&user.vault, json!({})).await,
+            400,
+            "access_denied",
+        );
     };
     assert_denied(&ada).await;
 
     let (assignment, client) = ("identity/oidc/assignment/staff", "identity/oidc/client/wiki");
-    let response = root.post(assignment, json!({"entity_ids": ["*", ada.entity_id.to_uppercase()]})).await;
+    let response = root
+        .post(
+            assignment,
+            json!({"entity_ids": ["*", ada.entity_id.to_uppercase()]}),
+        )
+        .await;
     assert!(text(&response.expect(200).json()["warnings"][0]).contains("allow_all"));
     write(&root, client, json!({"assignments": "staff"})).await;
     assert_denied(&bob).await;
@@ -49,14 +71,29 @@ async fn assignments_admit_users_and_every_removal_ends_their_access() {
     credentials.assert_ended(403, "invalid_grant").await;
 
     // Bob is in the assigned group through a subgroup.
-    write(&root, "identity/group/name/team", json!({"member_entity_ids": [bob.entity_id]})).await;
+    write(
+        &root,
+        "identity/group/name/team",
+        json!({"member_entity_ids": [bob.entity_id]}),
+    )
+    .await;
     let team_id = data(&root, "identity/group/name/team").await["id"].take();
-    write(&root, "identity/group/name/company", json!({"member_group_ids": [team_id]})).await;
+    write(
+        &root,
+        "identity/group/name/company",
+        json!({"member_group_ids": [team_id]}),
+    )
+    .await;
     let company_id = data(&root, "identity/group/name/company").await["id"].take();
     write(&root, assignment, json!({"group_ids": [company_id]})).await;
     assert_denied(&ada).await;
     let credentials = Credentials::of(&application, &bob).await;
-    write(&root, "identity/group/name/team", json!({"member_entity_ids": []})).await;
+    write(
+        &root,
+        "identity/group/name/team",
+        json!({"member_entity_ids": []}),
+    )
+    .await;
     credentials.assert_ended(403, "invalid_grant").await;
 
     write(&root, client, json!({"assignments": "allow_all"})).await;
@@ -83,16 +120,44 @@ async fn assignments_admit_users_and_every_removal_ends_their_access() {
     credentials.assert_ended(401, "invalid_grant").await;
 
     let credentials = Credentials::of(&application, &ada).await;
-    write(&root, &application.provider, json!({"allowed_client_ids": ["other"]})).await;
+    write(
+        &root,
+        &application.provider,
+        json!({"allowed_client_ids": ["other"]}),
+    )
+    .await;
     credentials.assert_ended(403, "invalid_client").await;
-    assert_oauth_error(&application.authorize(&ada.vault, json!({})).await, 400, "unauthorized_client");
+    assert_oauth_error(
+        &application.authorize(&ada.vault, json!({})).await,
+        400,
+        "unauthorized_client",
+    );
     assert_eq!(application.well_known("keys").await, json!({"keys": []}));
-    write(&root, &application.provider, json!({"allowed_client_ids": [application.id]})).await;
+    write(
+        &root,
+        &application.provider,
+        json!({"allowed_client_ids": [application.id]}),
+    )
+    .await;
 
     let code = application.code(&ada, json!({})).await;
-    write(&root, "identity/oidc/key/default", json!({"allowed_client_ids": ["other"]})).await;
-    assert_oauth_error(&application.exchange(&code, json!({})).await, 401, "invalid_client");
-    write(&root, "identity/oidc/key/default", json!({"allowed_client_ids": ["*"]})).await;
+    write(
+        &root,
+        "identity/oidc/key/default",
+        json!({"allowed_client_ids": ["other"]}),
+    )
+    .await;
+    assert_oauth_error(
+        &application.exchange(&code, json!({})).await,
+        401,
+        "invalid_client",
+    );
+    write(
+        &root,
+        "identity/oidc/key/default",
+        json!({"allowed_client_ids": ["*"]}),
+    )
+    .await;
 
     // A new client with the same name is another client.
     let credentials = Credentials::of(&application, &ada).await;

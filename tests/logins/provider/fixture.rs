@@ -18,12 +18,17 @@ pub(super) const CHALLENGE: &str = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM"
 pub(super) async fn one_node() -> (TestCluster, Vault) {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    root.post("sys/auth/userpass", json!({"type": "userpass"})).await.expect(204);
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
     (cluster, root)
 }
 
 pub(super) fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("{value} is no text")).to_owned()
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("{value} is no text"))
+        .to_owned()
 }
 
 pub(super) async fn data(vault: &Vault, path: &str) -> Value {
@@ -41,13 +46,26 @@ pub(super) fn merged(mut object: Value, changes: Value) -> Value {
 #[track_caller]
 pub(super) fn assert_oauth_error(response: &TestResponse, status: u16, code: &str) {
     let body = response.json();
-    assert_eq!((response.status, body["error"].as_str()), (status, Some(code)), "{body}");
+    assert_eq!(
+        (response.status, body["error"].as_str()),
+        (status, Some(code)),
+        "{body}"
+    );
 }
 
 /// The audit entries as `ACTION OUTCOME: DETAIL`.
 pub(super) async fn audit_lines(cluster: &TestCluster) -> Vec<String> {
     let entries = audit(cluster).await.into_iter();
-    entries.map(|entry| format!("{} {}: {}", entry.action, entry.outcome, entry.detail.unwrap_or_default())).collect()
+    entries
+        .map(|entry| {
+            format!(
+                "{} {}: {}",
+                entry.action,
+                entry.outcome,
+                entry.detail.unwrap_or_default()
+            )
+        })
+        .collect()
 }
 
 pub(super) struct User {
@@ -59,13 +77,19 @@ impl User {
     /// Creates a userpass user, and logs in. `namespace` is empty or ends in a slash.
     pub(super) async fn new(root: &Vault, namespace: &str, name: &str) -> Self {
         let path = format!("{namespace}auth/userpass/users/{name}");
-        root.post(&path, json!({"password": "password"})).await.expect(204);
+        root.post(&path, json!({"password": "password"}))
+            .await
+            .expect(204);
         Self::log_in(root, namespace, name).await
     }
 
     pub(super) async fn log_in(vault: &Vault, namespace: &str, name: &str) -> Self {
         let path = format!("{namespace}auth/userpass/login/{name}");
-        let response = vault.post(&path, json!({"password": "password"})).await.expect(200).json();
+        let response = vault
+            .post(&path, json!({"password": "password"}))
+            .await
+            .expect(200)
+            .json();
         Self {
             vault: vault.with(&text(&response["auth"]["client_token"])),
             entity_id: text(&response["auth"]["entity_id"]),
@@ -88,7 +112,10 @@ impl Application {
     /// Registers a client of the default provider. Unless `settings` say otherwise, everyone may sign in.
     pub(super) async fn register(root: &Vault, namespace: &str, name: &str, settings: Value) -> Self {
         let path = format!("{namespace}identity/oidc/client/{name}");
-        let settings = merged(json!({"redirect_uris": [CALLBACK], "assignments": ["allow_all"]}), settings);
+        let settings = merged(
+            json!({"redirect_uris": [CALLBACK], "assignments": ["allow_all"]}),
+            settings,
+        );
         root.post(&path, settings).await.expect(204);
         let client = data(root, &path).await;
         Self {
@@ -100,11 +127,17 @@ impl Application {
     }
 
     pub(super) fn at(&self, node: usize) -> Self {
-        Self { http: self.http.at(node), ..self.clone() }
+        Self {
+            http: self.http.at(node),
+            ..self.clone()
+        }
     }
 
     pub(super) fn using(&self, provider: &str) -> Self {
-        Self { provider: provider.to_owned(), ..self.clone() }
+        Self {
+            provider: provider.to_owned(),
+            ..self.clone()
+        }
     }
 
     pub(super) fn parameters(&self, changes: Value) -> Value {
@@ -115,7 +148,8 @@ impl Application {
     }
 
     pub(super) async fn authorize(&self, user: &Vault, changes: Value) -> TestResponse {
-        user.post(&format!("{}/authorize", self.provider), self.parameters(changes)).await
+        user.post(&format!("{}/authorize", self.provider), self.parameters(changes))
+            .await
     }
 
     pub(super) async fn code(&self, user: &User, changes: Value) -> String {
@@ -124,12 +158,22 @@ impl Application {
 
     /// Sends a token request as a form. It uses HTTP Basic authentication unless the form has a `client_id`.
     pub(super) async fn exchange(&self, code: &str, changes: Value) -> TestResponse {
-        let form = merged(json!({"grant_type": "authorization_code", "code": code, "redirect_uri": CALLBACK}), changes);
-        let mut request = self.http.without_token("POST", &format!("{}/token", self.provider));
+        let form = merged(
+            json!({"grant_type": "authorization_code", "code": code, "redirect_uri": CALLBACK}),
+            changes,
+        );
+        let mut request = self
+            .http
+            .without_token("POST", &format!("{}/token", self.provider));
         if form.get("client_id").is_none() {
             request = request.basic_auth(&self.id, Some(&self.secret));
         }
-        send(request.header("Content-Type", "application/x-www-form-urlencoded").body(encode(&form))).await
+        send(
+            request
+                .header("Content-Type", "application/x-www-form-urlencoded")
+                .body(encode(&form)),
+        )
+        .await
     }
 
     /// The token response of a sign-in.
@@ -139,12 +183,16 @@ impl Application {
     }
 
     pub(super) async fn userinfo(&self, tokens: &Value) -> TestResponse {
-        let request = self.http.without_token("GET", &format!("{}/userinfo", self.provider));
+        let request = self
+            .http
+            .without_token("GET", &format!("{}/userinfo", self.provider));
         send(request.bearer_auth(text(&tokens["access_token"]))).await
     }
 
     pub(super) async fn well_known(&self, name: &str) -> Value {
-        let request = self.http.without_token("GET", &format!("{}/.well-known/{name}", self.provider));
+        let request = self
+            .http
+            .without_token("GET", &format!("{}/.well-known/{name}", self.provider));
         send(request).await.expect(200).json()
     }
 
@@ -156,16 +204,31 @@ impl Application {
         let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).unwrap();
         let header: Value = serde_json::from_slice(&decode(header)).unwrap();
         let keys = self.well_known("keys").await;
-        let key = keys["keys"].as_array().unwrap().iter().find(|key| key["kid"] == header["kid"]);
+        let key = keys["keys"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|key| key["kid"] == header["kid"]);
         let [n, e] = ["n", "e"].map(|name| decode(&text(&key.expect("the key is published")[name])));
         let key = RsaPublicKeyComponents { n, e };
-        key.verify(&RSA_PKCS1_2048_8192_SHA256, signing_input.as_bytes(), &decode(signature)).unwrap();
+        key.verify(
+            &RSA_PKCS1_2048_8192_SHA256,
+            signing_input.as_bytes(),
+            &decode(signature),
+        )
+        .unwrap();
         serde_json::from_slice(&decode(claims)).unwrap()
     }
 }
 
 /// Encodes an object of strings as a form or query.
 pub(super) fn encode(form: &Value) -> String {
-    let pairs = form.as_object().unwrap().iter().map(|(name, value)| (name, text(value)));
-    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+    let pairs = form
+        .as_object()
+        .unwrap()
+        .iter()
+        .map(|(name, value)| (name, text(value)));
+    form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(pairs)
+        .finish()
 }

@@ -6,7 +6,9 @@ use std::process::Command;
 /// Runs a script of the repository, and returns what it prints.
 fn install(script: &str) -> String {
     let output = Command::new(repository().join("scripts").join(script)).output();
-    assert_succeeded(script, &output.expect("the script runs")).trim().to_owned()
+    assert_succeeded(script, &output.expect("the script runs"))
+        .trim()
+        .to_owned()
 }
 
 #[test]
@@ -14,7 +16,14 @@ fn install(script: &str) -> String {
 fn oauth2_proxy_signs_a_user_in_with_chromium() {
     install("install-console-deps");
     let output = Command::new("npx")
-        .args(["--no", "--", "playwright", "test", "--project=browser", "authorize-proxy"])
+        .args([
+            "--no",
+            "--",
+            "playwright",
+            "test",
+            "--project=browser",
+            "authorize-proxy",
+        ])
         .env("CONCLAVE_OAUTH2_PROXY", install("install-oauth2-proxy"))
         .env("CONCLAVE_TESTED_PROGRAM", *BINARY)
         .current_dir(repository().join("console"))
