@@ -36,7 +36,6 @@ FILES = (
 # Why they cannot pass, and which: what their names have in them.
 LEFT_OUT = {
     "PKI is not served, which they take for a lease": "TestLease|test_read_lease|test_missing_token$",
-    "ID tokens are not served": "TestIdentity.*(token|_key|_role|well_known)",
     "their audit file is outside audit_devices.directories": "test_audit_(backend|hash_0)",
     "they enable github or gcp, which OpenBao has not either": "test_auth_backend_manipulation|test_auth_gcp",
     "they want a first version of the store at secret/": (
