@@ -15,7 +15,8 @@ async function setUp(cluster: Cluster, namespace = "") {
   const redirect_uri = `${application.origin}/callback?tenant=a`;
   const { client_id, client_secret, discovery } = await setUpProvider(cluster, redirect_uri, namespace);
   const parameters = { client_id, redirect_uri, response_type: "code", scope: "openid email", state: STATE };
-  const url = (changes = {}) => `${discovery.authorization_endpoint}?${new URLSearchParams({ ...parameters, ...changes })}`;
+  const url = (changes = {}) =>
+    `${discovery.authorization_endpoint}?${new URLSearchParams({ ...parameters, ...changes })}`;
 
   /** Waits until the browser has returned to the application, and returns the response. */
   async function response(page: Page): Promise<Record<string, string>> {
@@ -118,7 +119,9 @@ test("a namespace's provider serves Vault's addresses, posted forms and pop-ups"
   expect(await popup.evaluate(() => opener !== null)).toBe(true);
 
   const inputs = Object.entries(parameters).map(([name, value]) => `<input name="${name}" value="${value}">`);
-  await page.setContent(`<form method="post" action="${endpoint}" accept-charset="utf-8">${inputs.join("")}<button>Go</button></form>`);
+  await page.setContent(
+    `<form method="post" action="${endpoint}" accept-charset="utf-8">${inputs.join("")}<button>Go</button></form>`,
+  );
   await page.getByRole("button", { name: "Go" }).click();
   await claims(page);
 });
@@ -137,8 +140,15 @@ test("another cluster's SSO signs in a user whose own login redirects", async ({
     await enableSso(cluster, { ...upstreamClient, oidc_discovery_url: await firstLine(upstream) }, "Upstream");
     const { client_id, client_secret, discovery } = await setUpProvider(cluster, callbackOf(relyingParty));
     await cluster.vault("identity/oidc/client/wiki", { assignments: ["allow_all"] });
-    const provider = { oidc_discovery_url: discovery.issuer, oidc_discovery_ca_pem: readFileSync(cluster.info.ca, "utf8") };
-    await enableSso(relyingParty, { ...provider, oidc_client_id: client_id, oidc_client_secret: client_secret }, "Conclave");
+    const provider = {
+      oidc_discovery_url: discovery.issuer,
+      oidc_discovery_ca_pem: readFileSync(cluster.info.ca, "utf8"),
+    };
+    await enableSso(
+      relyingParty,
+      { ...provider, oidc_client_id: client_id, oidc_client_secret: client_secret },
+      "Conclave",
+    );
 
     await page.goto(`${relyingParty.url}/ui/`);
     await page.getByRole("button", { name: "Continue with Conclave" }).click();
