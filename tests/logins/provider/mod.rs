@@ -6,3 +6,4 @@ mod fixture;
 mod flow;
 mod nodes;
 mod programs;
+mod reference;
