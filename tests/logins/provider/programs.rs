@@ -1,6 +1,10 @@
 //! The provider with the CLI and with third-party programs.
 
-use conclave_testkit::{BINARY, TestCluster, programs::{assert_succeeded, examples::run_page}, repository};
+use conclave_testkit::{
+    BINARY, TestCluster,
+    programs::{assert_succeeded, examples::run_page},
+    repository,
+};
 use std::process::Command;
 
 /// Runs a script of the repository, and returns what it prints.
@@ -34,5 +38,9 @@ fn oauth2_proxy_signs_a_user_in_with_chromium() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_examples_of_the_manual_work() {
-    run_page(&TestCluster::builder().nodes(1).start().await, "docs/oidc-provider.md", &[]);
+    run_page(
+        &TestCluster::builder().nodes(1).start().await,
+        "docs/oidc-provider.md",
+        &[],
+    );
 }

@@ -11,7 +11,16 @@ use std::process::Stdio;
 
 /// Members whose values are random or free text. Only their presence is compared.
 const VARYING: [&str; 11] = [
-    "access_token", "at_hash", "c_hash", "client_id", "client_secret", "code", "error_description", "exp", "iat", "id_token",
+    "access_token",
+    "at_hash",
+    "c_hash",
+    "client_id",
+    "client_secret",
+    "code",
+    "error_description",
+    "exp",
+    "iat",
+    "id_token",
     "aud",
 ];
 /// Members that only Conclave returns.
@@ -28,15 +37,31 @@ struct Server {
 
 impl Server {
     async fn send(&self, (method, path): (&str, &str), token: &str, body: &Value) -> (u16, Value) {
-        let request = self.http.request(method.parse().unwrap(), format!("{}/v1/{path}", self.address));
-        let request = if token.is_empty() { request } else { request.bearer_auth(token) };
-        let response = send(if body.is_null() { request } else { request.json(body) }).await;
-        (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
+        let request = self
+            .http
+            .request(method.parse().unwrap(), format!("{}/v1/{path}", self.address));
+        let request = if token.is_empty() {
+            request
+        } else {
+            request.bearer_auth(token)
+        };
+        let response = send(if body.is_null() {
+            request
+        } else {
+            request.json(body)
+        })
+        .await;
+        (
+            response.status,
+            serde_json::from_slice(&response.body).unwrap_or_default(),
+        )
     }
 
     /// Sends a request below `identity/oidc/`, and adds it to the transcript.
     async fn call_as(&mut self, token: &str, method: &str, path: &str, body: Value) -> Value {
-        let (status, mut response) = self.send((method, &format!("identity/oidc/{path}")), token, &body).await;
+        let (status, mut response) = self
+            .send((method, &format!("identity/oidc/{path}")), token, &body)
+            .await;
         if let Some(data) = response.get_mut("data") {
             response = data.take();
         } else if response.get("errors").is_some() {
@@ -52,20 +77,33 @@ impl Server {
 
     fn record(&mut self, label: &str, mut response: Value) {
         normalize(&mut response);
-        let response = response.to_string().replace(&self.address, "ADDRESS").replace(&self.entity_id, "ENTITY");
+        let response = response
+            .to_string()
+            .replace(&self.address, "ADDRESS")
+            .replace(&self.entity_id, "ENTITY");
         self.transcript.push(format!("{label} {response}"));
     }
 
     async fn run(mut self) -> Vec<String> {
         let (root, password) = (self.root_token.clone(), json!({"password": "password"}));
-        self.send(("POST", "sys/auth/userpass"), &root, &json!({"type": "userpass"})).await;
-        self.send(("POST", "auth/userpass/users/ada"), &root, &password).await;
-        let (_, login) = self.send(("POST", "auth/userpass/login/ada"), "", &password).await;
+        self.send(("POST", "sys/auth/userpass"), &root, &json!({"type": "userpass"}))
+            .await;
+        self.send(("POST", "auth/userpass/users/ada"), &root, &password)
+            .await;
+        let (_, login) = self
+            .send(("POST", "auth/userpass/login/ada"), "", &password)
+            .await;
         let user = text(&login["auth"]["client_token"]);
         self.entity_id = text(&login["auth"]["entity_id"]);
         self.configure().await;
         self.sign_in(&user).await;
-        for path in ["provider/default", "assignment/allow_all", "assignment/staff", "scope/id", "key/default"] {
+        for path in [
+            "provider/default",
+            "assignment/allow_all",
+            "assignment/staff",
+            "scope/id",
+            "key/default",
+        ] {
             self.call("DELETE", path, Value::Null).await;
         }
         for path in ["client/wiki", "client/wiki", "assignment/staff", "provider/none"] {
@@ -80,11 +118,20 @@ impl Server {
             ("scope/id", json!({"template": template, "description": "The ID"})),
             ("scope/openid", json!({})),
             ("scope/reserved", json!({"template": r#"{"iss": 1}"#})),
-            ("assignment/staff", json!({"entity_ids": [self.entity_id], "group_ids": "B, a,b"})),
+            (
+                "assignment/staff",
+                json!({"entity_ids": [self.entity_id], "group_ids": "B, a,b"}),
+            ),
             ("assignment/empty", json!({})),
             ("assignment/allow_all", json!({})),
-            ("client/wiki", json!({"redirect_uris": [CALLBACK, "http://127.0.0.1:1/a"], "assignments": "staff"})),
-            ("client/wiki", json!({"id_token_ttl": "1h", "access_token_ttl": 60, "key": "default"})),
+            (
+                "client/wiki",
+                json!({"redirect_uris": [CALLBACK, "http://127.0.0.1:1/a"], "assignments": "staff"}),
+            ),
+            (
+                "client/wiki",
+                json!({"id_token_ttl": "1h", "access_token_ttl": 60, "key": "default"}),
+            ),
             ("client/wiki", json!({"client_type": "public"})),
             ("client/app", json!({"client_type": "public"})),
             ("client/long", json!({"id_token_ttl": "25h"})),
@@ -99,8 +146,13 @@ impl Server {
         for kind in ["scope", "assignment", "client", "provider"] {
             self.call("GET", &format!("{kind}?list=true"), Value::Null).await;
         }
-        for path in ["default/.well-known/openid-configuration", "closed/.well-known/keys", "none/.well-known/keys"] {
-            self.call_as("", "GET", &format!("provider/{path}"), Value::Null).await;
+        for path in [
+            "default/.well-known/openid-configuration",
+            "closed/.well-known/keys",
+            "none/.well-known/keys",
+        ] {
+            self.call_as("", "GET", &format!("provider/{path}"), Value::Null)
+                .await;
         }
     }
 
@@ -124,11 +176,14 @@ impl Server {
             json!({"code_challenge_method": "other"}),
             json!({"max_age": 3600}),
         ] {
-            self.call_as(user, "POST", authorize, merged(request.clone(), changes)).await;
+            self.call_as(user, "POST", authorize, merged(request.clone(), changes))
+                .await;
         }
         self.call("POST", authorize, request.clone()).await;
-        self.call_as(user, "POST", "provider/closed/authorize", request.clone()).await;
-        self.call_as(user, "POST", "provider/none/authorize", request.clone()).await;
+        self.call_as(user, "POST", "provider/closed/authorize", request.clone())
+            .await;
+        self.call_as(user, "POST", "provider/none/authorize", request.clone())
+            .await;
 
         for changes in [
             json!({"client_secret": "wrong"}),
@@ -145,11 +200,21 @@ impl Server {
                 "client_id": client["client_id"], "client_secret": client["client_secret"], "code": code,
                 "grant_type": "authorization_code", "redirect_uri": CALLBACK, "code_verifier": VERIFIER,
             });
-            let tokens = self.call_as("", "POST", token, merged(form.clone(), changes)).await;
+            let tokens = self
+                .call_as("", "POST", token, merged(form.clone(), changes))
+                .await;
             if let Some(id_token) = tokens["id_token"].as_str() {
-                let claims = URL_SAFE_NO_PAD.decode(id_token.split('.').nth(1).unwrap()).unwrap();
+                let claims = URL_SAFE_NO_PAD
+                    .decode(id_token.split('.').nth(1).unwrap())
+                    .unwrap();
                 self.record("claims", serde_json::from_slice(&claims).unwrap());
-                self.call_as(&text(&tokens["access_token"]), "GET", "provider/default/userinfo", Value::Null).await;
+                self.call_as(
+                    &text(&tokens["access_token"]),
+                    "GET",
+                    "provider/default/userinfo",
+                    Value::Null,
+                )
+                .await;
                 self.call_as("", "POST", token, form).await;
             }
         }
@@ -183,16 +248,47 @@ async fn a_real_vault_responds_alike() {
         .kill_on_drop(true)
         .spawn()
         .expect("Vault starts");
-    let server = |http, address, root_token| Server { http, address, root_token, transcript: Vec::new(), entity_id: String::new() };
-    let conclave = server(cluster.http(None), cluster.api(0), cluster.layout().root_token().unwrap());
-    let vault = server(reqwest::Client::builder().no_proxy().build().unwrap(), format!("http://{address}"), "root".to_owned());
+    let server = |http, address, root_token| Server {
+        http,
+        address,
+        root_token,
+        transcript: Vec::new(),
+        entity_id: String::new(),
+    };
+    let conclave = server(
+        cluster.http(None),
+        cluster.api(0),
+        cluster.layout().root_token().unwrap().to_string(),
+    );
+    let vault = server(
+        reqwest::Client::builder().no_proxy().build().unwrap(),
+        format!("http://{address}"),
+        "root".to_owned(),
+    );
     eventually("Vault serves its KV mount", TIMEOUT, async || {
-        let response = vault.http.get(format!("{}/v1/secret/config", vault.address)).bearer_auth("root").send().await;
-        response.and_then(reqwest::Response::error_for_status).map_err(|error| error.to_string())
+        let response = vault
+            .http
+            .get(format!("{}/v1/secret/config", vault.address))
+            .bearer_auth("root")
+            .send()
+            .await;
+        response
+            .and_then(reqwest::Response::error_for_status)
+            .map_err(|error| error.to_string())
     })
     .await;
     let (expected, actual) = (vault.run().await, conclave.run().await);
-    let differences: Vec<_> = expected.iter().zip(&actual).filter(|(expected, actual)| expected != actual).collect();
-    assert!(differences.is_empty() && expected.len() == actual.len(), "Vault, then Conclave: {differences:#?}");
-    assert!(expected.iter().any(|line| line.starts_with("claims")), "{expected:#?}");
+    let differences: Vec<_> = expected
+        .iter()
+        .zip(&actual)
+        .filter(|(expected, actual)| expected != actual)
+        .collect();
+    assert!(
+        differences.is_empty() && expected.len() == actual.len(),
+        "Vault, then Conclave: {differences:#?}"
+    );
+    assert!(
+        expected.iter().any(|line| line.starts_with("claims")),
+        "{expected:#?}"
+    );
 }
