@@ -121,7 +121,7 @@ pub(crate) fn routes<S: Subjects>() -> [(&'static str, RouteSpec); 3] {
     let list_spec = || {
         let spec = RouteSpec::new("Lists the names that have a mapping.");
         spec.list(Action::List, records::list::<Mapping<S>>)
-            .read(Action::List, records::list::<Mapping<S>>)
+            .read(Action::List, list_by_get::<S>)
     };
     let mapping_spec = RouteSpec::new(S::DESCRIPTION)
         .read(Action::Info, read::<S>)
@@ -171,6 +171,15 @@ fn stored_name(key: &PathParameter) -> Result<String, VaultError> {
         )));
     }
     Ok(key.as_str().to_ascii_lowercase())
+}
+
+/// Unlike a `LIST`, it returns no 404 for an empty list, as in Vault.
+async fn list_by_get<S: Subjects>(call: Call) -> Result<ApiResponse, VaultError> {
+    let caller = call.caller.clone();
+    match records::list::<Mapping<S>>(call).await {
+        Err(VaultError::Nothing) => Ok(envelope::ok(&caller, &json!({}))),
+        response => response,
+    }
 }
 
 async fn read<S: Subjects>(call: Call, key: PathParameter) -> Result<ApiResponse, VaultError> {

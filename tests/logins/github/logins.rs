@@ -1,0 +1,200 @@
+//! Who can log in, with which policies, and what a renewal checks again.
+
+use super::{ACME, Fixture, TOKEN, assert_error, mock::User, octocat, renew};
+use conclave_testkit::{disk_search::MarkerSearch, setec::send};
+use serde_json::json;
+
+#[tokio::test]
+async fn members_get_the_policies_of_their_teams() {
+    let fixture = Fixture::start(1).await;
+    let (root, github) = (&fixture.root, &fixture.github);
+    fixture
+        .write("auth/github/config", json!({"token_policies": "everyone"}))
+        .await;
+    for (name, policies) in [
+        ("teams/PLATFORM", "builds, deploys"),
+        ("teams/site-ops", "pager"),
+        ("teams/admins", "admins"),
+        ("teams/last", "last"),
+        ("teams/default", "members"),
+        ("users/octocat", "personal"),
+    ] {
+        fixture
+            .write(&format!("auth/github/map/{name}"), json!({ "value": policies }))
+            .await;
+    }
+    let (auth, client) = fixture.session(TOKEN).await;
+    assert_eq!(
+        auth["policies"],
+        json!([
+            "builds", "default", "deploys", "everyone", "members", "pager", "personal"
+        ])
+    );
+    assert_eq!(auth["metadata"], json!({"username": "Octocat", "org": "acme"}));
+
+    // The organization and one team are on later pages. Another organization has the mount's name, and a team `admins`.
+    github.set_organization(ACME, "acme-renamed");
+    github.set_organization(7, "acme");
+    let mut user = User::new(2, "hubot", 7, &["admins"]);
+    github.set_user("outsider", user.clone());
+    assert_error(fixture.log_in("outsider").await, 400, "not part of required org");
+    user.organization_ids.extend((100..250).chain([ACME]));
+    user.teams
+        .extend((0..250).map(|number| (ACME, format!("team-{number}"))));
+    user.teams.push((ACME, "last".to_owned()));
+    github.set_user("member", user);
+    let (hubot, _) = fixture.session("member").await;
+    assert_eq!(
+        hubot["policies"],
+        json!(["default", "everyone", "last", "members"])
+    );
+    assert_eq!(hubot["metadata"]["org"], "acme-renamed");
+
+    // Whoever takes over a name does not get its entity, until an administrator deletes the alias.
+    github.set_user("successor", User::new(3, "octocat", ACME, &[]));
+    assert_error(fixture.log_in("successor").await, 403, "another GitHub account");
+    assert_eq!(fixture.session(TOKEN).await.0["entity_id"], auth["entity_id"]);
+    let entity = fixture
+        .read(&format!(
+            "identity/entity/id/{}",
+            auth["entity_id"].as_str().unwrap()
+        ))
+        .await;
+    let alias = &entity["aliases"][0];
+    assert_eq!(
+        (&alias["name"], &alias["mount_type"]),
+        (&json!("Octocat"), &json!("github"))
+    );
+    root.delete(&format!(
+        "identity/entity-alias/id/{}",
+        alias["id"].as_str().unwrap()
+    ))
+    .await
+    .expect(204);
+    assert_ne!(
+        fixture.session("successor").await.0["entity_id"],
+        auth["entity_id"]
+    );
+    assert_error(renew(&client).await, 400, "no longer an alias");
+
+    root.write_policy("pager", r#"path "secret/data/pager" { capabilities = ["read"] }"#)
+        .await;
+    root.put("pager", json!({"a": "b"})).await;
+    let report = fixture.cluster.succeed(&["report", "access", "pager"]);
+    assert!(
+        report.contains("group:site-ops") && !report.contains("group:admins"),
+        "{report}"
+    );
+    let holders = fixture
+        .read("sys/internal/ui/policy-holders/personal")
+        .await
+        .to_string();
+    assert!(holders.contains("user:octocat"), "{holders}");
+    let log = fixture
+        .cluster
+        .succeed(&["--json", "audit", "list", "--limit", "1000"]);
+    assert!(
+        log.contains("token:github-Octocat") && log.contains("login as hubot"),
+        "{log}"
+    );
+
+    fixture
+        .write("auth/github/map/users/hubot", json!({"value": "root"}))
+        .await;
+    assert_error(fixture.log_in("member").await, 400, "cannot create root tokens");
+}
+
+#[tokio::test]
+async fn a_renewal_asks_github_again_at_any_node() {
+    let mut fixture = Fixture::start(3).await;
+    let (root, github) = (&fixture.root, &fixture.github);
+    fixture
+        .write("auth/github/map/teams/platform", json!({"value": "builds"}))
+        .await;
+    root.write_policy("pager", r#"path "secret/data/pager" { capabilities = ["read"] }"#)
+        .await;
+    root.put("pager", json!({"a": "b"})).await;
+    let group = json!({"name": "ops", "type": "external", "policies": ["pager"]});
+    let group_id = root.post("identity/group", group).await.expect(200).json()["data"]["id"].take();
+    let accessor = fixture.read("sys/auth/github").await["accessor"].take();
+    let alias = json!({"name": "Site Ops", "canonical_id": group_id, "mount_accessor": accessor});
+    root.post("identity/group-alias", alias).await.expect(200);
+    let (auth, client) = fixture.session(TOKEN).await;
+    client.get("secret/data/pager").await.expect(200);
+
+    // External groups follow the teams.
+    for (node, teams, status) in [(0, &["Platform"][..], 403), (1, &["Platform", "Site Ops"], 200)] {
+        github.set_user(TOKEN, octocat(teams));
+        renew(&client.at(node)).await.expect(200);
+        client.at(2).get("secret/data/pager").await.expect(status);
+    }
+    let by_accessor = json!({"accessor": auth["accessor"]});
+    root.post("auth/token/renew-accessor", by_accessor)
+        .await
+        .expect(200);
+    // A mapped policy cannot be taken from a token, so the renewal fails. The groups are refreshed all the same.
+    github.set_user(TOKEN, octocat(&[]));
+    assert_error(renew(&client).await, 400, "policies have changed");
+    client.get("secret/data/pager").await.expect(403);
+    github.set_user(
+        TOKEN,
+        User {
+            organization_ids: vec![],
+            ..octocat(&["Platform"])
+        },
+    );
+    assert_error(renew(&client).await, 400, "not part of required org");
+    github.set_user(
+        TOKEN,
+        User {
+            login: "renamed".to_owned(),
+            ..octocat(&["Platform"])
+        },
+    );
+    assert_error(renew(&client).await, 400, "no longer an alias");
+    github.revoke(TOKEN);
+    assert_error(renew(&client).await, 400, "GitHub rejected the token");
+    github.set_user(TOKEN, octocat(&["Platform"]));
+
+    // The stored GitHub token survives a new keyring key, and is in no response, log or file.
+    root.post("sys/rotate", json!({})).await.expect(204);
+    let mut texts = vec![renew(&client).await.expect(200).text(), auth.to_string()];
+    texts.push(client.get("auth/token/lookup-self").await.expect(200).text());
+    send(client.request("LIST", "cubbyhole/")).await.expect(404);
+    texts.push(
+        fixture
+            .cluster
+            .succeed(&["--json", "audit", "list", "--limit", "1000"]),
+    );
+    texts.push(fixture.cluster.logs());
+    assert!(texts.iter().all(|text| !text.contains(TOKEN)));
+
+    // In a namespace, the token is checked against that namespace's mount.
+    root.post("sys/namespaces/team", json!({})).await.expect(200);
+    fixture
+        .write("team/sys/auth/github", json!({"type": "github"}))
+        .await;
+    let config = json!({"organization": "acme", "base_url": github.base_url()});
+    fixture.write("team/auth/github/config", config).await;
+    let team_auth = fixture
+        .log_in_at("team/auth/github", TOKEN)
+        .await
+        .expect(200)
+        .json()["auth"]
+        .take();
+    assert_eq!(team_auth["policies"], json!(["default"]));
+    let team_client = root.with(team_auth["client_token"].as_str().unwrap());
+    team_client
+        .post("team/auth/token/renew-self", json!({}))
+        .await
+        .expect(200);
+    renew(&team_client).await.expect(200);
+
+    fixture
+        .write("auth/token/revoke-orphan", json!({"token": client.token()}))
+        .await;
+    renew(&client).await.expect(403);
+    fixture.cluster.stop(0).await;
+    let search = MarkerSearch::for_markers(&[TOKEN]).search_directory(&fixture.cluster.node(0).data_dir);
+    assert!(search.files > 0 && search.marks.is_empty(), "{:?}", search.marks);
+}
