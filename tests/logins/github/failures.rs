@@ -100,7 +100,12 @@ async fn a_github_that_hangs_holds_up_only_its_own_logins() {
     let waiting_calls = || fixture.github.requests().len() - requests_before;
     fixture.github.set_fault(Some(Fault::Hang));
     let other_login = async {
-        eventually("16 calls wait", TIMEOUT, async || (waiting_calls() >= 16).then_some(()).ok_or_else(|| waiting_calls().to_string())).await;
+        eventually("16 calls wait", TIMEOUT, async || {
+            (waiting_calls() >= 16)
+                .then_some(())
+                .ok_or_else(|| waiting_calls().to_string())
+        })
+        .await;
         fixture.log_in_at("auth/other", TOKEN).await.expect(200);
     };
     let (responses, ()) = tokio::join!(join_all((0..20).map(|_| fixture.log_in(TOKEN))), other_login);

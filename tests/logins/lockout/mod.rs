@@ -185,7 +185,11 @@ async fn each_lockout_setting_takes_effect() {
             .await
             .expect(204);
         eventually("the lockout ends", TIMEOUT, async || {
-            locked_users(root).await.is_null().then_some(()).ok_or_else(|| "it is locked".to_owned())
+            locked_users(root)
+                .await
+                .is_null()
+                .then_some(())
+                .ok_or_else(|| "it is locked".to_owned())
         })
         .await;
     };
