@@ -101,11 +101,14 @@ async fn check(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         && let Some(member) = &user.member
     {
         let Permissions {
-            parameters, groups, ..
+            username,
+            parameters,
+            groups,
+            ..
         } = Permissions::of(app, mounted, &config, member).await?;
         let default_policy = (!parameters.no_default_policy).then(|| "default".to_owned());
         user.policies = Some(parameters.policies.into_iter().chain(default_policy).collect());
-        user.groups = Some(groups);
+        (user.username, user.groups) = (Some(username), Some(groups));
     }
     let is_user_ok = user
         .as_ref()

@@ -47,7 +47,6 @@ static TYPE: EngineType = EngineType {
 
 /// The LDAP auth method.
 pub static BACKEND: Backend = Backend {
-    vault_path: mappings::lowercase_path,
     auth: Some(AuthMethod {
         roles: Some(list_mappings),
         ..AuthMethod::with_recheck(renewal::recheck)

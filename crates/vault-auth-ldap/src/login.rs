@@ -90,7 +90,14 @@ async fn login(call: PublicCall, username: PathParameter, body: Body) -> Result<
         .await?;
     caller.basis = permissions.guard(basis, &app, mounted).await?;
     let secret = RenewalSecret::encode(&directory, typed_name, &password);
-    issue_with_secret(&app, &caller, &address, auth_result(member, permissions), secret).await
+    issue_with_secret(
+        &app,
+        &caller,
+        &address,
+        auth_result(directory.config(), member, permissions),
+        secret,
+    )
+    .await
 }
 
 fn check_password(password: &str) -> Result<(), VaultError> {
@@ -106,8 +113,8 @@ fn check_password(password: &str) -> Result<(), VaultError> {
 }
 
 /// No value is as the caller typed it, so that no spelling changes what a policy template gives.
-fn auth_result(member: Member, permissions: Permissions) -> AuthResult {
-    let username = permissions.username;
+fn auth_result(config: &Config, member: Member, permissions: Permissions) -> AuthResult {
+    let username = config.mapping_name(&member.name);
     AuthResult {
         alias_metadata: BTreeMap::from([
             ("name".to_owned(), username.clone()),

@@ -166,14 +166,6 @@ fn route<M: Mapping>(description: &'static str) -> RouteSpec {
         .fields(M::FIELDS)
 }
 
-/// A mapping's path in lowercase, so that no other spelling evades a `deny` on it.
-pub(crate) fn lowercase_path(path: &str) -> Option<String> {
-    let is_mapping = path.starts_with("groups/") || path.starts_with("users/");
-    is_mapping
-        .then(|| path.to_lowercase())
-        .filter(|lowercase_path| lowercase_path != path)
-}
-
 /// The mount's configuration, and the name under which it stores the mapping in a path.
 async fn resolve(call: &Call, name: &PathParameter) -> Result<(Arc<Config>, String), VaultError> {
     let config = Config::load(&call.app, &call.address.mounted).await?;

@@ -52,6 +52,13 @@ pub(crate) fn dn_value(dn: &str, is_wanted: impl Fn(&str) -> bool) -> Option<Str
     wanted_value
 }
 
+/// The value of a DN's first attribute, if that has this type.
+pub(crate) fn leading_dn_value(dn: &str, attribute: &str) -> Option<String> {
+    let (leading_attribute, text) = dn.split_once('=')?;
+    let (value, _) = split_value(text.trim_start_matches(' '))?;
+    (leading_attribute.trim().eq_ignore_ascii_case(attribute) && !value.is_empty()).then_some(value)
+}
+
 /// Unescapes the value at the start of a text (RFC 4514). Also returns what follows its separator.
 fn split_value(text: &str) -> Option<(String, &str)> {
     let (bytes, mut value) = (text.as_bytes(), Vec::new());

@@ -39,7 +39,11 @@ impl Permissions {
         member: &Member,
     ) -> Result<Self, OperationError> {
         app.cluster.read_barrier(app.deadline()).await?;
-        let username = config.mapping_name(&member.name);
+        let username = config.mapping_name(if config.uses_username_as_alias {
+            &member.alias
+        } else {
+            &member.name
+        });
         let user_mapping = mappings::find::<UserMapping>(app, mounted, &username).await?;
         let (mut groups, mut parameters) = (member.groups.clone(), config.parameters.clone());
         if let Some(mapping) = &user_mapping {

@@ -1,4 +1,15 @@
 //! The LDAP auth method.
 
-#[allow(dead_code)]
+mod active_directory;
+mod binds;
+mod check;
+mod config;
+mod failures;
+mod fixture;
+mod groups;
+mod manual;
+mod names;
+mod reference;
+mod renewal;
 pub(crate) mod server;
+mod tls;

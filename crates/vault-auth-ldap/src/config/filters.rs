@@ -22,9 +22,9 @@ impl Config {
         !matches!(self.user_filter.trim(), "" | DEFAULT_USER_FILTER)
     }
 
-    /// The filter that finds a user if `userfilter` is not set.
-    pub(crate) fn standard_user_filter(&self, username: &str) -> Result<Filter, LdapError> {
-        parse("userfilter", Ok(self.standard_user_filter_text(username)))
+    /// The filter for the UPN, or also the `sAMAccountName`, that a user must have whatever `userfilter` is.
+    pub(crate) fn upn_filter(&self, username: &str) -> Result<Filter, LdapError> {
+        parse("userfilter", Ok(self.upn_filter_text(username)))
     }
 
     pub(crate) fn user_filter(&self, username: &str) -> Result<Filter, LdapError> {
@@ -81,7 +81,7 @@ impl Config {
         }
     }
 
-    fn standard_user_filter_text(&self, username: &str) -> String {
+    fn upn_filter_text(&self, username: &str) -> String {
         let (attribute, value) = self.user_assertion(username);
         let text = format!("({attribute}={})", ldap_escape(value));
         match self.allows_account_name && !self.upn_domain.is_empty() {
@@ -91,10 +91,10 @@ impl Config {
     }
 
     fn user_filter_text(&self, username: &str) -> Result<String, String> {
-        if !self.has_custom_user_filter() {
-            return Ok(self.standard_user_filter_text(username));
-        }
         let (attribute, value) = self.user_assertion(username);
+        if !self.has_custom_user_filter() {
+            return Ok(format!("({attribute}={})", ldap_escape(value)));
+        }
         render(&self.user_filter, [("UserAttr", attribute), ("Username", &value)])
     }
 

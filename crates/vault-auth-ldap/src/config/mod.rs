@@ -311,6 +311,11 @@ impl Config {
         if !self.bind_dn.is_empty() && self.bind_password.0.is_empty() {
             warnings.push("binddn is not used, because bindpass is not set".to_owned());
         }
+        if self.allows_account_name && self.searches_first() && !self.has_custom_user_filter() {
+            let warning = "as in Vault, enable_samaccountname_login does not apply to a search with the default userfilter: \
+                           remove upndomain and set userattr=sAMAccountName instead";
+            warnings.push(warning.to_owned());
+        }
         let filter = self.user_filter.to_ascii_lowercase();
         let names_attribute = filter.contains(".userattr") || filter.contains(self.user_attribute());
         if self.has_custom_user_filter() && !names_attribute && !self.uses_username_as_alias {

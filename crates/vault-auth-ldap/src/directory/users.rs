@@ -3,7 +3,7 @@
 use super::{Session, session::require_success};
 use crate::{
     config::{ACCOUNT_NAME_ATTRIBUTE, Config, UPN_ATTRIBUTE},
-    names::{fold, stored_spelling},
+    names::{fold, leading_dn_value, stored_spelling},
     protocol::{Entry, Filter, LdapError, Outcome, Scope, Search},
 };
 use ldap3::dn_escape;
@@ -70,7 +70,9 @@ impl User {
     /// The name of the entity alias.
     pub(crate) fn alias(&self, config: &Config) -> Result<String, LdapError> {
         if config.uses_username_as_alias {
-            return Ok(self.name.clone());
+            // As in Vault, a DN that starts with `userattr` gives all of the entry's names one alias.
+            let name = leading_dn_value(&self.dn, config.user_attribute());
+            return Ok(name.unwrap_or_else(|| self.name.clone()));
         }
         self.identifier.clone().ok_or_else(|| {
             LdapError::Mismatch(
@@ -109,7 +111,7 @@ impl Session<'_> {
     /// Finds the entry of a user, with the permissions of the last bind.
     pub(crate) async fn find_user(&mut self, typed_name: &str) -> Result<UserSearch, LdapError> {
         let config = self.config;
-        if config.upn_domain.is_empty() && config.searches_first() {
+        if config.searches_first() && (config.upn_domain.is_empty() || !config.has_custom_user_filter()) {
             return self
                 .search_user(&config.user_filter(typed_name)?, typed_name)
                 .await;
@@ -120,7 +122,7 @@ impl Session<'_> {
                 .await;
         }
         match self
-            .search_user(&config.standard_user_filter(typed_name)?, typed_name)
+            .search_user(&config.upn_filter(typed_name)?, typed_name)
             .await?
         {
             UserSearch::Found(user) if config.has_custom_user_filter() => {
