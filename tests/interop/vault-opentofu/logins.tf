@@ -1,5 +1,11 @@
 # LDAP, AWS and GitHub logins, identity tokens and an OIDC provider, with the resources of Terraform's Vault provider.
 
+terraform {
+  required_providers {
+    vault = { source = "registry.terraform.io/hashicorp/vault" }
+  }
+}
+
 variable "ldap" { type = object({ url = string, binddn = string, bindpass = string, userdn = string, groupdn = string }) }
 variable "aws" { type = object({ endpoint = string, access_key = string, secret_key = string, principal = string }) }
 variable "github" { type = object({ base_url = string, organization = string }) }
@@ -9,7 +15,7 @@ resource "vault_policy" "login" {
   for_each = toset(["staff", "admins", "builds", "named", "grouped"])
   name     = each.key
   policy   = <<-EOT
-    path "secret/data/${each.key}/*" { capabilities = ["read"] }
+    path "apps/data/${each.key}/*" { capabilities = ["read"] }
     path "identity/oidc/token/workload" { capabilities = ["read"] }
   EOT
 }

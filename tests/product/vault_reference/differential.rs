@@ -1,4 +1,4 @@
-//! Sends the requests of `requests.txt` to Vault and to Conclave, and compares the responses.
+//! Sends the requests of a script such as `requests.txt` to Vault and to Conclave, and compares the responses.
 //!
 //! The status must be equal, and so must each value that Vault returns. Conclave may return additional keys, and
 //! all empty values (`null`, `false`, `0`, `""`, `[]`, `{}`, a missing key) count as equal.
@@ -36,12 +36,6 @@ const VOLATILE_KEYS: &[&str] = &[
 
 /// Keys that Conclave never returns, and `created_by`, whose actor and IDs differ between the servers.
 const UNSUPPORTED_KEYS: &[&str] = &["created_by", "last_updated_by", "mount_type"];
-
-#[tokio::test]
-#[ignore = "it needs a real Vault server: make references"]
-async fn conclave_responds_as_vault_does() {
-    assert_same_responses(include_str!("requests.txt"), |_| ()).await;
-}
 
 /// Runs a script in the format of `requests.txt`. `mask` removes from a body what cannot be equal.
 pub(super) async fn assert_same_responses(script: &'static str, mask: fn(&mut Value)) {

@@ -11,6 +11,7 @@ mod native_routes;
 mod openapi;
 mod pki;
 mod pki_issuance;
+mod requests;
 mod second_spellings;
 pub(crate) mod server;
 mod settings;

@@ -16,6 +16,8 @@ pub(super) struct Api {
     pub url: String,
     /// Empty for no token.
     pub token: String,
+    /// Empty for the root namespace.
+    pub namespace: String,
     pub http: reqwest::Client,
 }
 
@@ -34,6 +36,7 @@ impl Api {
         Self {
             url: cluster.api(0),
             token: cluster.layout().root_token().expect("a root token").to_string(),
+            namespace: String::new(),
             http: cluster.http(None),
         }
     }
@@ -51,6 +54,9 @@ impl Api {
         let mut request = self.http.request(method, format!("{}/v1/{path}", self.url));
         if !self.token.is_empty() {
             request = request.header("X-Vault-Token", &self.token);
+        }
+        if !self.namespace.is_empty() {
+            request = request.header("X-Vault-Namespace", &self.namespace);
         }
         if body.is_null() {
             request
@@ -133,12 +139,14 @@ impl VaultServer {
         command
             .env_clear()
             .env("HOME", cluster.path())
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .stdout(Stdio::null());
         let process = command.kill_on_drop(true).spawn().expect("Vault starts");
 
         let api = Api {
             url: format!("https://{address}"),
             token: String::new(),
+            namespace: String::new(),
             http: cluster.http(None),
         };
         eventually("Vault listens", TIMEOUT, async || {
