@@ -44,7 +44,11 @@ struct Workspace<'a> {
 
 impl Company {
     async fn start() -> Self {
-        let (postgres, directory, moto) = tokio::join!(DatabaseServer::start(DatabaseKind::Postgres), Directory::start(), Moto::start());
+        let (postgres, directory, moto) = tokio::join!(
+            DatabaseServer::start(DatabaseKind::Postgres),
+            Directory::start(),
+            Moto::start()
+        );
         let (postgres, moto) = (postgres.expect("PostgreSQL"), moto.expect("moto"));
         postgres.create_user("app", "first-password").await;
         Self {
@@ -92,20 +96,41 @@ impl<'a> Workspace<'a> {
             server,
         };
         let root = workspace.directory.path();
-        for (name, directory) in [("everything", ""), ("transit", "transit"), ("pki", "pki"), ("database", "database"), ("logins", "logins")] {
+        for (name, directory) in [
+            ("everything", ""),
+            ("transit", "transit"),
+            ("pki", "pki"),
+            ("database", "database"),
+            ("logins", "logins"),
+        ] {
             fs::create_dir_all(root.join(directory)).expect("the directory is created");
             let source = interop(&format!("vault-opentofu/{name}.tf"));
             fs::copy(source, root.join(directory).join("main.tf")).expect("the file is copied");
         }
-        fs::write(root.join("terraform.tfvars.json"), company.variables().to_string()).expect("the file is written");
+        fs::write(
+            root.join("terraform.tfvars.json"),
+            company.variables().to_string(),
+        )
+        .expect("the file is written");
         // With this option OpenTofu contacts no registry.
-        workspace.run(&format!("init -plugin-dir={}/plugins", workspace.installation.display()));
+        workspace.run(&format!(
+            "init -plugin-dir={}/plugins",
+            workspace.installation.display()
+        ));
         workspace
     }
 
     fn run(&self, arguments: &str) {
-        let mut command = client_command(&self.installation.join("bin/tofu"), self.directory.path(), self.cluster, self.server);
-        let output = command.args(arguments.split_whitespace()).arg("-no-color").output();
+        let mut command = client_command(
+            &self.installation.join("bin/tofu"),
+            self.directory.path(),
+            self.cluster,
+            self.server,
+        );
+        let output = command
+            .args(arguments.split_whitespace())
+            .arg("-no-color")
+            .output();
         assert_succeeded(arguments, &output.expect("OpenTofu runs"));
     }
 
@@ -132,9 +157,20 @@ fn client_command(program: &Path, home: &Path, cluster: &TestCluster, server: &A
 
 /// Logs in with Vault's CLI, which only signs the request to STS.
 fn aws_principal(program: &str, cluster: &TestCluster, server: &Api, role: &str, key: &Key) -> Option<Api> {
-    let mut command = client_command(Path::new(program), cluster.path(), cluster, &server.with_token(""));
+    let mut command = client_command(
+        Path::new(program),
+        cluster.path(),
+        cluster,
+        &server.with_token(""),
+    );
     command
-        .args(["login", "-token-only", "-method=aws", "header_value=vault.example.com", "region=us-east-1"])
+        .args([
+            "login",
+            "-token-only",
+            "-method=aws",
+            "header_value=vault.example.com",
+            "region=us-east-1",
+        ])
         .arg(format!("role={role}"))
         .env("AWS_ACCESS_KEY_ID", &key.id)
         .env("AWS_SECRET_ACCESS_KEY", &key.secret)
@@ -145,7 +181,13 @@ fn aws_principal(program: &str, cluster: &TestCluster, server: &Api, role: &str,
 }
 
 /// What each caller gets at a server: `null` if the login is rejected.
-async fn outcomes(company: &Company, cluster: &TestCluster, program: &str, server: &Api, client: &Value) -> Value {
+async fn outcomes(
+    company: &Company,
+    cluster: &TestCluster,
+    program: &str,
+    server: &Api,
+    client: &Value,
+) -> Value {
     let mut sessions = Vec::new();
     for name in ["alice", "bob", "carol", "nobody"] {
         sessions.push((name, ldap_user(server, name).await));
@@ -156,9 +198,23 @@ async fn outcomes(company: &Company, cluster: &TestCluster, program: &str, serve
     let build_key = company.moto.assume_role(&company.build_role_arn, "job").await;
     let approle = json!({"role_id": "HIDDEN-role", "secret_id": "HIDDEN-secret-id"});
     sessions.extend([
-        ("builds", aws_principal(program, cluster, server, "builds", &build_key)),
-        ("wrong role", aws_principal(program, cluster, server, "by-name", &build_key)),
-        ("ada", log_in(server, "auth/userpass/login/ada", json!({"password": "HIDDEN-ada"})).await),
+        (
+            "builds",
+            aws_principal(program, cluster, server, "builds", &build_key),
+        ),
+        (
+            "wrong role",
+            aws_principal(program, cluster, server, "by-name", &build_key),
+        ),
+        (
+            "ada",
+            log_in(
+                server,
+                "auth/userpass/login/ada",
+                json!({"password": "HIDDEN-ada"}),
+            )
+            .await,
+        ),
         ("web", log_in(server, "auth/approle/login", approle).await),
     ]);
     let mut outcomes = json!({});
@@ -190,7 +246,11 @@ fn assert_intended(outcomes: &Value) {
         ("wrong role", Value::Null, false),
     ] {
         let outcome = &outcomes[name];
-        assert_eq!((&outcome["readable"], outcome["id_token"].is_object()), (&readable, may_sign_in), "{name}");
+        assert_eq!(
+            (&outcome["readable"], outcome["id_token"].is_object()),
+            (&readable, may_sign_in),
+            "{name}"
+        );
     }
 }
 
@@ -199,15 +259,33 @@ async fn assert_engines_continue(company: &Company, vault: &Api, conclave: &Api)
     let request = json!({"plaintext": "Y2FyZA==", "context": "YQ=="});
     let ciphertext = vault.write("transit/encrypt/orders", request).await["data"]["ciphertext"].take();
     let request = json!({"ciphertext": ciphertext, "context": "YQ=="});
-    assert_eq!(conclave.write("transit/decrypt/orders", request).await["data"]["plaintext"], "Y2FyZA==");
-    let certificate = conclave.write("pki/issue/web", json!({"common_name": "a.example.com"})).await;
+    assert_eq!(
+        conclave.write("transit/decrypt/orders", request).await["data"]["plaintext"],
+        "Y2FyZA=="
+    );
+    let certificate = conclave
+        .write("pki/issue/web", json!({"common_name": "a.example.com"}))
+        .await;
     let ca = vault.read("pki/cert/ca").await;
-    assert_eq!(text(&certificate["data"]["issuing_ca"]).trim(), text(&ca["certificate"]).trim());
-    let ssh_key = async |server: &Api| text(&server.read("ssh/config/ca").await["public_key"]).trim().to_owned();
+    assert_eq!(
+        text(&certificate["data"]["issuing_ca"]).trim(),
+        text(&ca["certificate"]).trim()
+    );
+    let ssh_key = async |server: &Api| {
+        text(&server.read("ssh/config/ca").await["public_key"])
+            .trim()
+            .to_owned()
+    };
     assert_eq!(ssh_key(conclave).await, ssh_key(vault).await);
     for path in ["database/creds/reader", "database/static-creds/app"] {
         let user = conclave.read(path).await;
-        assert!(company.postgres.accepts(&text(&user["username"]), &text(&user["password"])).await, "{path}");
+        assert!(
+            company
+                .postgres
+                .accepts(&text(&user["username"]), &text(&user["password"]))
+                .await,
+            "{path}"
+        );
     }
 }
 
@@ -225,8 +303,12 @@ async fn one_import_moves_everything_and_the_same_logins_get_the_same_permission
     assert_intended(&expected);
 
     let import = Import::new(&cluster, &vault.url, &vault.token);
-    let signing_keys = ["default", "tools", "workloads"].map(|name| format!("identity/oidc/key/{name}/private-key not_copied"));
-    let open_items = import.report(&["--dry-run", "--raw-storage"], 0).await.open_items();
+    let signing_keys = ["default", "tools", "workloads"]
+        .map(|name| format!("identity/oidc/key/{name}/private-key not_copied"));
+    let open_items = import
+        .report(&["--dry-run", "--raw-storage"], 0)
+        .await
+        .open_items();
     let missing_credentials = [
         "auth/approle/role/web secret_id",
         "auth/aws/config/client secret_key",
@@ -238,18 +320,34 @@ async fn one_import_moves_everything_and_the_same_logins_get_the_same_permission
         "database/config/pg password",
         "database/config/redis password",
     ];
-    assert_eq!(open_items, [&missing_credentials.map(str::to_owned)[..], &signing_keys].concat());
+    assert_eq!(
+        open_items,
+        [&missing_credentials.map(str::to_owned)[..], &signing_keys].concat()
+    );
 
-    let options = ["--raw-storage", "--credentials", &import.file(&company.credentials().to_string())];
+    let options = [
+        "--raw-storage",
+        "--credentials",
+        &import.file(&company.credentials().to_string()),
+    ];
     assert_eq!(import.report(&options, 0).await.open_items(), signing_keys);
-    assert_eq!(outcomes(&company, &cluster, &server.program, conclave, &client).await, expected);
+    assert_eq!(
+        outcomes(&company, &cluster, &server.program, conclave, &client).await,
+        expected
+    );
     assert_engines_continue(&company, vault, conclave).await;
     import.report(&options, 0).await.assert_nothing_copied();
     // The source is as Terraform left it.
     workspace.run("plan -detailed-exitcode -var=ttl=900");
 
     // The role is bound to the unique ID that Vault resolved, which a new IAM role of the same name lacks.
-    company.moto.iam("DeleteRolePolicy", &[("RoleName", "builds"), ("PolicyName", "test")]).await;
+    company
+        .moto
+        .iam(
+            "DeleteRolePolicy",
+            &[("RoleName", "builds"), ("PolicyName", "test")],
+        )
+        .await;
     company.moto.iam("DeleteRole", &[("RoleName", "builds")]).await;
     let arn = company.moto.create_role("builds", "/").await;
     let key = company.moto.assume_role(&arn, "job").await;

@@ -7,7 +7,9 @@ use super::{
     start_github, text,
 };
 use crate::ldap::server::{BIND_PASSWORD, Directory};
-use conclave_testkit::{BINARY, TestCluster, loopback::unique_address, programs::assert_succeeded, repository};
+use conclave_testkit::{
+    BINARY, TestCluster, loopback::unique_address, programs::assert_succeeded, repository,
+};
 use serde_json::{Value, json};
 use std::{fs, path::Path, process::Command};
 
@@ -18,8 +20,15 @@ const CLIENT: &str = "identity/oidc/client/grafana";
 const SIGNING_KEY: &str = "identity/oidc/key/tools/private-key not_copied";
 
 async fn configure_logins(vault: &Api, directory: &Directory, github_url: &str) {
-    vault.write_policy("staff", &[("apps/data/*", "read"), ("identity/oidc/token/*", "read")]).await;
-    vault.write_policy("temps", &[("apps/data/admins/*", "deny")]).await;
+    vault
+        .write_policy(
+            "staff",
+            &[("apps/data/*", "read"), ("identity/oidc/token/*", "read")],
+        )
+        .await;
+    vault
+        .write_policy("temps", &[("apps/data/admins/*", "deny")])
+        .await;
     let mut ldap = directory.config();
     (ldap["token_policies"], ldap["case_sensitive_names"]) = (json!("staff"), json!(true));
     // Nothing listens there, because an import calls no AWS.
@@ -32,7 +41,10 @@ async fn configure_logins(vault: &Api, directory: &Directory, github_url: &str) 
     let role = json!({"bound_iam_principal_arn": "arn:aws:iam::123456789012:role/ci", "resolve_aws_unique_ids": false});
     vault
         .write_all([
-            ("sys/mounts/apps", json!({"type": "kv", "options": {"version": "2"}})),
+            (
+                "sys/mounts/apps",
+                json!({"type": "kv", "options": {"version": "2"}}),
+            ),
             ("sys/auth/ldap", json!({"type": "ldap"})),
             ("sys/auth/unused", json!({"type": "ldap"})),
             ("sys/auth/github", json!({"type": "github"})),
@@ -40,14 +52,26 @@ async fn configure_logins(vault: &Api, directory: &Directory, github_url: &str) 
             ("sys/auth/ldap/tune", json!({ "user_lockout_config": lockout })),
             (LDAP_CONFIG, ldap),
             ("auth/ldap/groups/Admins", json!({"policies": "admins"})),
-            ("auth/ldap/groups/temporary%20staff/2nd", json!({"policies": "temps"})),
+            (
+                "auth/ldap/groups/temporary%20staff/2nd",
+                json!({"policies": "temps"}),
+            ),
             ("auth/ldap/users/bob", json!({"groups": "temporary staff/2nd"})),
-            ("auth/github/config", json!({"organization": "acme", "base_url": github_url, "ttl": "1h"})),
+            (
+                "auth/github/config",
+                json!({"organization": "acme", "base_url": github_url, "ttl": "1h"}),
+            ),
             ("auth/github/map/teams/site-ops", json!({"value": "staff, temps"})),
             (AWS_CLIENT, aws),
-            ("auth/aws/config/sts/210987654321", json!({"sts_role": "arn:aws:iam::210987654321:role/vault"})),
+            (
+                "auth/aws/config/sts/210987654321",
+                json!({"sts_role": "arn:aws:iam::210987654321:role/vault"}),
+            ),
             (AWS_ROLE, role),
-            ("auth/aws/role/instances", json!({"auth_type": "ec2", "bound_ami_id": "ami-1"})),
+            (
+                "auth/aws/role/instances",
+                json!({"auth_type": "ec2", "bound_ami_id": "ami-1"}),
+            ),
             ("apps/data/admins/db", json!({"data": {"password": "HIDDEN"}})),
             ("apps/data/staff/db", json!({"data": {"password": "HIDDEN"}})),
         ])
@@ -57,19 +81,36 @@ async fn configure_logins(vault: &Api, directory: &Directory, github_url: &str) 
 /// Only members of the directory's group `Admins` may use the client.
 async fn configure_oidc(vault: &Api) {
     let accessor = vault.accessor("ldap").await;
-    let group = vault.write("identity/group", json!({"name": "admins", "type": "external"})).await;
+    let group = vault
+        .write("identity/group", json!({"name": "admins", "type": "external"}))
+        .await;
     let group_id = &group["data"]["id"];
     let template = format!(r#"{{"login": {{{{identity.entity.aliases.{accessor}.name}}}}}}"#);
     let client = json!({"key": "tools", "redirect_uris": REDIRECT_URI, "assignments": "admins"});
     let provider = json!({"issuer": "https://vault.example.com", "allowed_client_ids": "*", "scopes_supported": "profile"});
     vault
         .write_all([
-            ("identity/group-alias", json!({"name": "Admins", "mount_accessor": accessor, "canonical_id": group_id})),
-            ("identity/oidc/config", json!({"issuer": "https://vault.example.com"})),
-            ("identity/oidc/key/tools", json!({"algorithm": "ES256", "allowed_client_ids": "*"})),
-            ("identity/oidc/role/workload", json!({"key": "tools", "template": template})),
+            (
+                "identity/group-alias",
+                json!({"name": "Admins", "mount_accessor": accessor, "canonical_id": group_id}),
+            ),
+            (
+                "identity/oidc/config",
+                json!({"issuer": "https://vault.example.com"}),
+            ),
+            (
+                "identity/oidc/key/tools",
+                json!({"algorithm": "ES256", "allowed_client_ids": "*"}),
+            ),
+            (
+                "identity/oidc/role/workload",
+                json!({"key": "tools", "template": template}),
+            ),
             ("identity/oidc/scope/profile", json!({ "template": template })),
-            ("identity/oidc/assignment/admins", json!({"group_ids": [group_id]})),
+            (
+                "identity/oidc/assignment/admins",
+                json!({"group_ids": [group_id]}),
+            ),
             (CLIENT, client),
             ("identity/oidc/provider/company", provider),
         ])
@@ -79,19 +120,31 @@ async fn configure_oidc(vault: &Api) {
 /// A token with the policy in the manual, and these further rules.
 async fn source_token(vault: &Api, more_rules: &str) -> String {
     let page = fs::read_to_string(repository().join("docs/migration.md")).expect("the page");
-    let policy = page.split("```hcl\n").nth(1).and_then(|rest| rest.split("```").next());
+    let policy = page
+        .split("```hcl\n")
+        .nth(1)
+        .and_then(|rest| rest.split("```").next());
     let policy = policy.expect("a policy").replace("\"secret/*\"", "\"apps/*\"") + more_rules;
-    vault.write("sys/policies/acl/import", json!({ "policy": policy })).await;
-    let response = vault.write("auth/token/create", json!({"policies": ["import"]})).await;
+    vault
+        .write("sys/policies/acl/import", json!({ "policy": policy }))
+        .await;
+    let response = vault
+        .write("auth/token/create", json!({"policies": ["import"]}))
+        .await;
     text(&response["auth"]["client_token"])
 }
 
 /// Runs a command of the report in the cluster's directory.
 fn run_in_shell(cluster: &TestCluster, line: &str) {
     let conclave = cluster.command();
-    let environment = conclave.get_envs().filter_map(|(name, value)| Some((name, value?)));
+    let environment = conclave
+        .get_envs()
+        .filter_map(|(name, value)| Some((name, value?)));
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", line]).current_dir(cluster.path()).envs(environment);
+    shell
+        .args(["-c", line])
+        .current_dir(cluster.path())
+        .envs(environment);
     shell.env("PATH", Path::new(&*BINARY).parent().expect("a directory"));
     assert_succeeded(line, &shell.output().expect("the shell runs"));
 }
@@ -122,10 +175,17 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
     let client = vault.read(CLIENT).await;
     let expected = outcomes(vault, &client).await;
     assert_eq!(expected["alice"]["id_token"]["login"], "alice");
-    assert_eq!((&expected["bob"]["readable"], &expected["bob"]["id_token"]), (&json!(["staff"]), &Value::Null));
+    assert_eq!(
+        (&expected["bob"]["readable"], &expected["bob"]["id_token"]),
+        (&json!(["staff"]), &Value::Null)
+    );
 
     // A mapping that the token cannot read may be a denial, so its mount stays closed.
-    let token = source_token(vault, r#"path "auth/github/map/teams/site-ops" { capabilities = ["deny"] }"#).await;
+    let token = source_token(
+        vault,
+        r#"path "auth/github/map/teams/site-ops" { capabilities = ["deny"] }"#,
+    )
+    .await;
     let import = Import::new(&cluster, &vault.url, &token);
     let plan = import.report(&["--dry-run"], 4).await;
     let github_requests = github.requests();
@@ -154,7 +214,11 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
         (AWS_CLIENT, "iam_server_id_header_value"),
         ("auth/aws/config/sts/210987654321", "sts_role"),
     ] {
-        assert_eq!(conclave.read(path).await[field], vault.read(path).await[field], "{path}");
+        assert_eq!(
+            conclave.read(path).await[field],
+            vault.read(path).await[field],
+            "{path}"
+        );
     }
 
     // One credential comes from the report's command, the other from a file.
@@ -166,7 +230,10 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
     open_items.retain(|item| !item.contains("config"));
     assert_eq!(report.open_items(), open_items);
     assert_eq!(outcomes(conclave, &client).await, expected);
-    import.report(&["--credentials", &credentials], 0).await.assert_nothing_copied();
+    import
+        .report(&["--credentials", &credentials], 0)
+        .await
+        .assert_nothing_copied();
 
     // The source changes settings, creates a client and a role again, and deletes a grant.
     let role = vault.read(AWS_ROLE).await;
@@ -183,14 +250,23 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
             ("sys/auth/ldap/tune", json!({"user_lockout_config": {"lockout_threshold": "4"}})),
         ])
         .await;
-    assert_eq!(import.report(&["--dry-run"], 5).await.status("auth/ldap/groups/Admins"), "still_active");
+    assert_eq!(
+        import
+            .report(&["--dry-run"], 5)
+            .await
+            .status("auth/ldap/groups/Admins"),
+        "still_active"
+    );
     import.report(&["--prune"], 0).await.assert_statuses(&[
         ("auth/ldap/groups/Admins", "pruned"),
         (LDAP_CONFIG, "updated"),
         ("identity/oidc/key/tools", "updated"),
         ("sys/auth/ldap", "updated"),
     ]);
-    assert_eq!(conclave.read(AWS_ROLE).await["role_id"], vault.read(AWS_ROLE).await["role_id"]);
+    assert_eq!(
+        conclave.read(AWS_ROLE).await["role_id"],
+        vault.read(AWS_ROLE).await["role_id"]
+    );
     let client = vault.read(CLIENT).await;
     assert_eq!(outcomes(conclave, &client).await, outcomes(vault, &client).await);
 

@@ -51,8 +51,10 @@ impl Report {
     /// Everything that the report leaves to the operator, sorted: objects with their status, and missing credentials.
     fn open_items(&self) -> Vec<String> {
         let entries = |list: &str| self.json[list].as_array().expect("a list").iter();
-        let describe = |entry: &Value, field: &str| format!("{} {}", text(&entry["path"]), text(&entry[field]));
-        let objects = entries("objects").filter(|entry| !["created", "updated", "unchanged"].contains(&&*text(&entry["status"])));
+        let describe =
+            |entry: &Value, field: &str| format!("{} {}", text(&entry["path"]), text(&entry[field]));
+        let objects = entries("objects")
+            .filter(|entry| !["created", "updated", "unchanged"].contains(&&*text(&entry["status"])));
         let mut items: Vec<String> = objects.map(|entry| describe(entry, "status")).collect();
         items.extend(entries("manual_steps").map(|entry| describe(entry, "missing")));
         items.extend(entries("unsupported").map(|entry| describe(entry, "type")));
@@ -65,5 +67,8 @@ impl Report {
 
 #[track_caller]
 fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("not a text: {value}")).to_owned()
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("not a text: {value}"))
+        .to_owned()
 }

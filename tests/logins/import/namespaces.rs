@@ -26,25 +26,46 @@ async fn a_namespace_moves_with_its_logins_and_clients() {
     let github = start_github();
     source_root.write("sys/namespaces/team", json!({})).await;
     source.write("sys/auth/github", json!({"type": "github"})).await;
-    source.write_policy("staff", &[("identity/oidc/token/*", "read")]).await;
-    let template = format!(r#"{{"login": {{{{identity.entity.aliases.{}.name}}}}}}"#, source.accessor("github").await);
+    source
+        .write_policy("staff", &[("identity/oidc/token/*", "read")])
+        .await;
+    let template = format!(
+        r#"{{"login": {{{{identity.entity.aliases.{}.name}}}}}}"#,
+        source.accessor("github").await
+    );
     let provider = json!({"issuer": "https://vault.example.com", "allowed_client_ids": "*", "scopes_supported": "profile"});
     source
         .write_all([
-            ("auth/github/config", json!({"organization": "acme", "base_url": github.base_url()})),
+            (
+                "auth/github/config",
+                json!({"organization": "acme", "base_url": github.base_url()}),
+            ),
             ("auth/github/map/teams/default", json!({"value": "staff"})),
-            ("identity/oidc/config", json!({"issuer": "https://vault.example.com"})),
+            (
+                "identity/oidc/config",
+                json!({"issuer": "https://vault.example.com"}),
+            ),
             ("identity/oidc/key/default", json!({"algorithm": "EdDSA"})),
-            ("identity/oidc/role/workload", json!({"key": "default", "template": template})),
+            (
+                "identity/oidc/role/workload",
+                json!({"key": "default", "template": template}),
+            ),
             ("identity/oidc/scope/profile", json!({ "template": template })),
-            ("identity/oidc/client/grafana", json!({"redirect_uris": REDIRECT_URI, "assignments": "allow_all"})),
+            (
+                "identity/oidc/client/grafana",
+                json!({"redirect_uris": REDIRECT_URI, "assignments": "allow_all"}),
+            ),
             ("identity/oidc/provider/company", provider),
         ])
         .await;
     let client = source.read("identity/oidc/client/grafana").await;
     let outcome = async |server: &Api| {
         let session = github_user(server, "hubot").await.expect("a login");
-        json!([describe(server, &session).await, identity_claims(&session).await, sign_in(&session, &client).await])
+        json!([
+            describe(server, &session).await,
+            identity_claims(&session).await,
+            sign_in(&session, &client).await
+        ])
     };
     let expected = outcome(&source).await;
     assert_eq!(expected[2]["login"], "hubot");
@@ -53,9 +74,15 @@ async fn a_namespace_moves_with_its_logins_and_clients() {
     let plan = import.report(&["--namespace", "team", "--dry-run"], 0).await;
     let report = import.report(&["--namespace", "team"], 0).await;
     assert_eq!(plan.json["counts"], report.json["counts"]);
-    assert_eq!(report.open_items(), ["team/identity/oidc/key/default/private-key not_copied"]);
+    assert_eq!(
+        report.open_items(),
+        ["team/identity/oidc/key/default/private-key not_copied"]
+    );
     assert_eq!(outcome(&team).await, expected);
-    import.report(&["--namespace", "team"], 0).await.assert_nothing_copied();
+    import
+        .report(&["--namespace", "team"], 0)
+        .await
+        .assert_nothing_copied();
 
     // A deleted mount lets users in until it is pruned.
     source.delete("sys/auth/github").await;

@@ -15,17 +15,29 @@ pub(super) async fn log_in(server: &Api, path: &str, body: Value) -> Option<Api>
 }
 
 pub(super) async fn ldap_user(server: &Api, name: &str) -> Option<Api> {
-    log_in(server, &format!("auth/ldap/login/{name}"), json!({"password": password_of(name)})).await
+    log_in(
+        server,
+        &format!("auth/ldap/login/{name}"),
+        json!({"password": password_of(name)}),
+    )
+    .await
 }
 
 pub(super) async fn github_user(server: &Api, name: &str) -> Option<Api> {
-    log_in(server, "auth/github/login", json!({"token": format!("HIDDEN-{name}")})).await
+    log_in(
+        server,
+        "auth/github/login",
+        json!({"token": format!("HIDDEN-{name}")}),
+    )
+    .await
 }
 
 /// A token's policies, TTL, entity and groups, and which secrets of `apps` it can read.
 pub(super) async fn describe(root: &Api, session: &Api) -> Value {
     let token = session.read("auth/token/lookup-self").await;
-    let entity = root.read(&format!("identity/entity/id/{}", text(&token["entity_id"]))).await;
+    let entity = root
+        .read(&format!("identity/entity/id/{}", text(&token["entity_id"])))
+        .await;
     let mut readable = Vec::new();
     for name in ["admins", "builds", "grouped", "named", "staff"] {
         if session.status(&format!("apps/data/{name}/db")).await == 200 {
@@ -55,21 +67,35 @@ pub(super) async fn sign_in(session: &Api, client: &Value) -> Option<Value> {
         "client_id": client_id, "redirect_uri": REDIRECT_URI, "response_type": "code", "scope": "openid profile",
         "state": "state", "nonce": "nonce",
     });
-    let response = session.call("POST", &format!("{PROVIDER}/authorize"), request).await.json();
+    let response = session
+        .call("POST", &format!("{PROVIDER}/authorize"), request)
+        .await
+        .json();
     if response["error"] == "access_denied" {
         return None;
     }
     let code = response["code"].as_str().unwrap_or_else(|| panic!("{response}"));
     let form = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs([("grant_type", "authorization_code"), ("code", code), ("redirect_uri", REDIRECT_URI)])
+        .extend_pairs([
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", REDIRECT_URI),
+        ])
         .finish();
-    let request = session.with_token("").request("POST", &format!("{PROVIDER}/token"), Value::Null);
+    let request = session
+        .with_token("")
+        .request("POST", &format!("{PROVIDER}/token"), Value::Null);
     let request = request
         .basic_auth(client_id, Some(client_secret))
         .header("Content-Type", "application/x-www-form-urlencoded");
     let tokens = send(request.body(form)).await.expect(200).json();
-    let request = session.with_token("").request("GET", &format!("{PROVIDER}/userinfo"), Value::Null);
-    let user = send(request.bearer_auth(text(&tokens["access_token"]))).await.expect(200).json();
+    let request = session
+        .with_token("")
+        .request("GET", &format!("{PROVIDER}/userinfo"), Value::Null);
+    let user = send(request.bearer_auth(text(&tokens["access_token"])))
+        .await
+        .expect(200)
+        .json();
     let claims = stable_claims(&tokens["id_token"]);
     assert_eq!((&user["sub"], &user["login"]), (&claims["sub"], &claims["login"]));
     Some(claims)
@@ -79,7 +105,8 @@ pub(super) async fn sign_in(session: &Api, client: &Value) -> Option<Value> {
 fn stable_claims(jwt: &Value) -> Value {
     let payload = URL_SAFE_NO_PAD.decode(text(jwt).split('.').nth(1).expect("a payload"));
     let mut claims: Value = serde_json::from_slice(&payload.expect("base64")).expect("JSON");
-    claims["lifetime_s"] = json!(claims["exp"].as_u64().expect("a time") - claims["iat"].as_u64().expect("a time"));
+    claims["lifetime_s"] =
+        json!(claims["exp"].as_u64().expect("a time") - claims["iat"].as_u64().expect("a time"));
     claims["groups"] = json!(sorted(&claims["groups"]));
     let members = claims.as_object_mut().expect("an object");
     members.retain(|name, _| !["at_hash", "auth_time", "c_hash", "exp", "iat"].contains(&name.as_str()));

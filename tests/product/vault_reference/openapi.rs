@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// One mount of each type that a new server lacks.
-pub(super) const MOUNTS: [(&str, &str); 11] = [
+pub(super) const MOUNTS: [(&str, &str); 14] = [
     ("sys/mounts/kv1", "kv"),
     ("sys/mounts/pki", "pki"),
     ("sys/mounts/transit", "transit"),
@@ -15,9 +15,12 @@ pub(super) const MOUNTS: [(&str, &str); 11] = [
     ("sys/mounts/database", "database"),
     ("sys/mounts/aws", "aws"),
     ("sys/auth/approle", "approle"),
+    ("sys/auth/aws", "aws"),
     ("sys/auth/cert", "cert"),
+    ("sys/auth/github", "github"),
     ("sys/auth/jwt", "jwt"),
     ("sys/auth/kubernetes", "kubernetes"),
+    ("sys/auth/ldap", "ldap"),
     ("sys/auth/userpass", "userpass"),
 ];
 
@@ -70,6 +73,18 @@ async fn every_field_of_vault_has_a_class() {
     missing.dedup();
     assert!(missing.is_empty(), "fields without a class: {missing:#?}");
     assert!(compared > 500, "only {compared} fields were compared");
+}
+
+#[tokio::test]
+#[ignore = "it needs a real Vault server: make references"]
+async fn every_route_of_ldap_aws_github_and_identity_oidc_is_served() {
+    let real = RealServer::start().await;
+    for kind in ["aws", "github", "ldap"] {
+        real.call("POST", &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
+    }
+    let prefixes = ["/auth/aws/", "/auth/github/", "/auth/ldap/", "/identity/oidc/"];
+    let missing = missing_operations_below(&real, &prefixes, 90).await;
+    assert!(missing.is_empty(), "{missing:#?}");
 }
 
 #[tokio::test]
@@ -127,13 +142,18 @@ pub(super) async fn missing_operations(engine: &str, operations_min: usize) -> V
     let real = RealServer::start().await;
     real.call("POST", &format!("sys/mounts/{engine}"), json!({"type": engine}))
         .await;
+    missing_operations_below(&real, &[&format!("/{engine}/")], operations_min).await
+}
+
+/// The same for the paths that start with one of these prefixes.
+async fn missing_operations_below(real: &RealServer, prefixes: &[&str], operations_min: usize) -> Vec<String> {
     let theirs = real.call("GET", DOCUMENT, Value::Null).await;
     let cluster = TestCluster::builder().nodes(1).start().await;
     let ours = document(&Vault::root(&cluster)).await;
     let served: BTreeMap<String, &Value> = paths(&ours).map(|(path, item)| (pattern(path), item)).collect();
 
     let (mut compared, mut missing) = (0, Vec::new());
-    for (path, item) in paths(&theirs).filter(|(path, _)| path.starts_with(&format!("/{engine}/"))) {
+    for (path, item) in paths(&theirs).filter(|(path, _)| prefixes.iter().any(|prefix| path.starts_with(prefix))) {
         let own = served.get(served_as(&pattern(path))).copied();
         for method in ["get", "post", "patch", "delete"]
             .into_iter()

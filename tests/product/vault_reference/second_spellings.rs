@@ -48,18 +48,20 @@ const SPELLINGS: [(&str, &str, &str); 15] = [
 ];
 
 /// Routes that only a root token may use, whatever a policy allows.
-const ROOT_ONLY: [(&str, &str); 5] = [
+const ROOT_ONLY: [(&str, &str); 6] = [
     ("POST", "sys/import/entity"),
     ("POST", "sys/import/group"),
+    ("POST", "sys/import/oidc-client/source"),
     ("POST", "sys/import/prune-secret"),
     ("POST", "sys/import/records/source"),
     ("POST", "sys/import/token"),
 ];
 
 /// The other routes that the OpenAPI document of a development Vault lacks.
-const WITHOUT_EQUIVALENT: [&str; 24] = [
+const WITHOUT_EQUIVALENT: [&str; 27] = [
     // They take no token.
     "auth/jwt/oidc/poll",
+    "identity/oidc/provider/{}/check",
     "sys/generate-root-token/update",
     "sys/rotate/recovery/update",
     "sys/rotate/root/update",
@@ -75,7 +77,9 @@ const WITHOUT_EQUIVALENT: [&str; 24] = [
     "sys/storage/raft/snapshot",
     "sys/storage/raft/snapshot-force",
     // No path of Vault's does the same.
+    "auth/ldap/check",
     "database/start-rotation",
+    "identity/oidc/client/{}/rotate-secret",
     "sys/internal/counters/tokens",
     "sys/internal/ui/policy-holders/{}",
     "sys/storage/raft/demote",
