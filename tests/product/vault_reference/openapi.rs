@@ -80,7 +80,8 @@ async fn every_field_of_vault_has_a_class() {
 async fn every_route_of_ldap_aws_github_and_identity_oidc_is_served() {
     let real = RealServer::start().await;
     for kind in ["aws", "github", "ldap"] {
-        real.call("POST", &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
+        real.call("POST", &format!("sys/auth/{kind}"), json!({ "type": kind }))
+            .await;
     }
     let prefixes = ["/auth/aws/", "/auth/github/", "/auth/ldap/", "/identity/oidc/"];
     let missing = missing_operations_below(&real, &prefixes, 90).await;
@@ -146,14 +147,20 @@ pub(super) async fn missing_operations(engine: &str, operations_min: usize) -> V
 }
 
 /// The same for the paths that start with one of these prefixes.
-async fn missing_operations_below(real: &RealServer, prefixes: &[&str], operations_min: usize) -> Vec<String> {
+async fn missing_operations_below(
+    real: &RealServer,
+    prefixes: &[&str],
+    operations_min: usize,
+) -> Vec<String> {
     let theirs = real.call("GET", DOCUMENT, Value::Null).await;
     let cluster = TestCluster::builder().nodes(1).start().await;
     let ours = document(&Vault::root(&cluster)).await;
     let served: BTreeMap<String, &Value> = paths(&ours).map(|(path, item)| (pattern(path), item)).collect();
 
     let (mut compared, mut missing) = (0, Vec::new());
-    for (path, item) in paths(&theirs).filter(|(path, _)| prefixes.iter().any(|prefix| path.starts_with(prefix))) {
+    for (path, item) in
+        paths(&theirs).filter(|(path, _)| prefixes.iter().any(|prefix| path.starts_with(prefix)))
+    {
         let own = served.get(served_as(&pattern(path))).copied();
         for method in ["get", "post", "patch", "delete"]
             .into_iter()

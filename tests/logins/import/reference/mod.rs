@@ -5,14 +5,12 @@
 #[path = "../../../product/vault_reference/differential.rs"]
 #[allow(dead_code)]
 mod differential;
-#[path = "../../../product/vault_reference/server.rs"]
-#[allow(dead_code)]
-mod server;
 
 use super::start_github;
 use crate::{
     aws::moto::{Key, Moto, policy},
     ldap::server::Directory,
+    real_vault as server,
 };
 use base64::{
     Engine,
