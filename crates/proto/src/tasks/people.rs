@@ -140,7 +140,7 @@ impl PersonLogin {
     /// People and applications both use JWTs and certificates, so there the name decides.
     fn looks_like_application(&self) -> bool {
         match self.method.as_str() {
-            "approle" | "kubernetes" => true,
+            "approle" | "kubernetes" | "aws" => true,
             "jwt" => self.name.contains([':', '/']),
             "cert" => !self.name.contains(['@', ' ']),
             _ => false,
@@ -362,9 +362,9 @@ pub enum RemainingKind {
     Grant,
     /// A role of a cert auth method that may accept their certificate.
     CertRole,
-    /// Access that the tailnet's policy file or a policy decision point decides.
+    /// Access that the tailnet's policy file or a policy decision point decides, or a session at an application.
     External,
-    /// Their account at an identity provider.
+    /// Their account at an identity provider, in a directory or at GitHub, or a mapping of its name to policies.
     Provider,
 }
 
@@ -456,7 +456,7 @@ pub struct RemoveUserRequest {
     pub dry_run: bool,
 }
 
-/// A role of an AppRole, Kubernetes, JWT or cert auth method, whoever created it.
+/// A role of an AppRole, Kubernetes, JWT, AWS or cert auth method, whoever created it.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Application {
     /// The path of the role, such as `auth/approle/role/batch`.
@@ -477,7 +477,7 @@ impl Application {
     /// The path below which an auth method has its roles, with a trailing slash. `None` unless applications log in there.
     pub fn directory(mount: &str, method: &str) -> Option<String> {
         match method {
-            "approle" | "kubernetes" | "jwt" | "oidc" => Some(format!("{mount}role/")),
+            "approle" | "kubernetes" | "jwt" | "oidc" | "aws" => Some(format!("{mount}role/")),
             "cert" => Some(format!("{mount}certs/")),
             _ => None,
         }

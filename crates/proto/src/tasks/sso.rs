@@ -1,4 +1,4 @@
-//! The messages of `tasks/sso/`. A namespace has at most one such setup.
+//! The messages of `tasks/sso/`. A namespace has at most one setup for OIDC, and one for LDAP.
 
 use super::{SecretText, SetupStatus, TaskReport};
 use serde::{Deserialize, Serialize};
@@ -83,14 +83,14 @@ pub struct SsoResult {
     pub sso: Sso,
 }
 
-/// The request of `sso/remove`, whose response is a [`TaskReport`].
+/// The request of `sso/remove` and `sso/ldap/remove`, whose response is a [`TaskReport`].
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SsoRemoveRequest {
     pub dry_run: bool,
 }
 
-/// The request of `sso/test`. The client completes an ordinary OIDC login, and hands over its token, which is then revoked.
+/// The request of `sso/test`. The client completes an ordinary OIDC or LDAP login, and hands over its token, which is then revoked.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct SsoTestRequest {
@@ -102,7 +102,7 @@ pub struct SsoTestRequest {
 pub struct SsoTestResult {
     /// The readable name, or the subject if the provider sent none.
     pub name: String,
-    /// The `sub` claim, which identifies the person.
+    /// The `sub` claim or the directory's name, which identifies the person.
     pub subject: Option<String>,
     pub entity_id: String,
     /// The groups that the provider reported. `None` if it sent no groups claim.
@@ -114,4 +114,90 @@ pub struct SsoTestResult {
     /// Whether the login has the policy of the administrators' groups.
     pub is_administrator: bool,
     pub warnings: Vec<String>,
+}
+
+/// The kind of an LDAP directory, which decides how users and groups are found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DirectoryPreset {
+    #[default]
+    Openldap,
+    ActiveDirectory,
+}
+
+/// The request of `sso/ldap/setup`, which also changes an existing setup. It describes the whole setup.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct DirectoryRequest {
+    pub preset: DirectoryPreset,
+    /// The servers, in the order in which they are tried. `ldap://` uses StartTLS.
+    pub urls: Vec<String>,
+    /// The directory's CA in PEM. Default: the system's CAs.
+    #[serde(default)]
+    pub ca: Option<String>,
+    /// The account that searches for users and groups.
+    pub bind_dn: String,
+    /// Optional while only the administrators change.
+    #[serde(default)]
+    pub bind_password: Option<SecretText>,
+    /// Where users are searched.
+    pub user_dn: String,
+    /// Where groups are searched.
+    pub group_dn: String,
+    /// The attribute with the name that people type, which also identifies them. Default: the preset's.
+    #[serde(default)]
+    pub user_attribute: Option<String>,
+    /// Vault's `userfilter`. Default: the preset's.
+    #[serde(default)]
+    pub user_filter: Option<String>,
+    /// Vault's `groupfilter`. Default: the preset's.
+    #[serde(default)]
+    pub group_filter: Option<String>,
+    /// The `cn` of each group whose members administer the namespace.
+    #[serde(default)]
+    pub admin_groups: Vec<String>,
+    /// The path of the auth method. Default: `ldap`.
+    #[serde(default)]
+    pub path: Option<String>,
+    /// Allows other servers, or another place or attribute of users. Set it only if each name still means the same person.
+    #[serde(default)]
+    pub same_users: bool,
+    /// Fail unless this is still the setup's revision.
+    #[serde(default)]
+    pub revision: Option<String>,
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The settings of single sign-on with LDAP. [`DirectoryRequest`] describes the fields.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+pub struct DirectorySettings {
+    pub preset: DirectoryPreset,
+    pub urls: Vec<String>,
+    pub ca: Option<String>,
+    pub bind_dn: String,
+    pub user_dn: String,
+    pub group_dn: String,
+    pub user_attribute: String,
+    pub user_filter: String,
+    pub group_filter: String,
+    pub admin_groups: Vec<String>,
+    pub path: String,
+}
+
+/// The response of `sso/ldap/show`, which is 404 if there is no setup.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Directory {
+    #[serde(flatten)]
+    pub settings: DirectorySettings,
+    #[serde(flatten)]
+    pub status: SetupStatus,
+}
+
+/// The response of `sso/ldap/setup`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct DirectoryResult {
+    #[serde(flatten)]
+    pub report: TaskReport,
+    pub directory: Directory,
 }

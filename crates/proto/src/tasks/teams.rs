@@ -13,7 +13,7 @@ pub struct TeamRequest {
     /// The provider's names of the groups whose members belong to the team.
     #[serde(default)]
     pub sso_groups: Vec<String>,
-    /// The OIDC auth method that reports those groups. Default: that of `sso/setup`, or the only one.
+    /// The OIDC, LDAP or GitHub auth method that reports those groups. Default: that of single sign-on, or the only one.
     #[serde(default)]
     pub sso_path: Option<String>,
     /// Entity IDs, entity names, userpass users, or the readable names of people who have used single sign-on.
