@@ -221,11 +221,13 @@ impl Context {
         }
     }
 
-    /// Replaces the addresses. If one is new, the token is removed and returned, so that it is never sent there.
+    /// Replaces the addresses. If one is new, the token is removed and returned, so that it is never sent there. An AWS
+    /// login is forgotten too, because the new server could pass a request with the old server ID on to the old one.
     pub(crate) fn set_addresses(&mut self, addresses: &[String]) -> Result<Option<StoredToken>, CliError> {
         let has_new_address = !self.has_addresses(addresses);
         self.addresses = normalize_addresses(addresses)?;
         self.denies_anonymous &= !has_new_address;
+        self.login.take_if(|login| has_new_address && login.signs_implicitly());
         Ok(self.token.take_if(|_| has_new_address))
     }
 }

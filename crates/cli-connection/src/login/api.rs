@@ -1,8 +1,9 @@
 //! The requests to the Vault API with which a login obtains a token.
 
 use crate::CliError;
-use conclave_client::{Client, KeyedAnswer, KeyedClient};
+use conclave_client::{Client, ClientError, KeyedAnswer, KeyedClient};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -90,6 +91,12 @@ impl IssuedToken {
             client_token: String,
             policies: Option<Vec<String>>,
             lease_duration: u64,
+        }
+        // The directory, GitHub or AWS has failed, so the credentials may well be right.
+        if response.status == StatusCode::FAILED_DEPENDENCY
+            && let ClientError::Invalid(reason) = response.refusal()
+        {
+            return Err(ClientError::Unavailable(format!("the login could not be checked: {reason}")).into());
         }
         let Response { auth } = response.expect()?;
         Ok(Self {

@@ -2,6 +2,7 @@
 
 use super::{
     api::{AuthMount, IssuedToken},
+    aws::AwsLogin,
     github,
     oidc::BrowserOptions,
 };
@@ -33,6 +34,12 @@ pub(crate) enum Method {
     Oidc,
     /// A user name and a password
     Userpass,
+    /// A user name and a password of an LDAP directory
+    Ldap,
+    /// A personal access token of GitHub
+    Github,
+    /// A request signed with your AWS keys
+    Aws,
     /// A role ID and a secret ID
     Approle,
     /// A JWT, such as that of a CI job
@@ -55,12 +62,21 @@ pub(crate) struct LoginOptions {
     /// The path at which the auth method is enabled, below auth/. Default: the method's name
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
-    /// The role to log in with (oidc, jwt, kubernetes, cert)
+    /// The role to log in with (oidc, jwt, kubernetes, aws, cert)
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
-    /// The user's name (userpass)
+    /// The user's name (userpass, ldap)
     #[arg(long, value_name = "NAME")]
     username: Option<String>,
+    /// The server ID to sign, which keeps other servers from accepting the request (aws)
+    #[arg(long, value_name = "ID")]
+    aws_server_id: Option<String>,
+    /// Sign for STS in this region (aws). Default: the global endpoint
+    #[arg(long, value_name = "REGION")]
+    aws_region: Option<String>,
+    /// Use the keys of this profile (aws). Default: the first keys that are found
+    #[arg(long, value_name = "NAME")]
+    aws_profile: Option<String>,
 }
 
 // The options that apply to one login only.
@@ -91,6 +107,9 @@ impl Method {
         match self {
             Self::Oidc => "oidc",
             Self::Userpass => "userpass",
+            Self::Ldap => "ldap",
+            Self::Github => "github",
+            Self::Aws => "aws",
             Self::Approle => "approle",
             Self::Jwt => "jwt",
             Self::Kubernetes => "kubernetes",
@@ -102,10 +121,17 @@ impl Method {
     /// What to do after the nodes rejected a login. They give no reason for a 403, so this lists the possible ones.
     fn advice(self, is_forbidden: bool) -> &'static str {
         match (self, is_forbidden) {
-            (Self::Userpass, false) => "check the user name and the password, and try again",
-            (Self::Userpass, true) => {
-                "after five failed logins a user is locked out for 15 minutes, and a user may be limited to other \
-                 addresses; wait, or ask an administrator"
+            (Self::Userpass | Self::Ldap, false) => "check the user name and the password, and try again",
+            (Self::Userpass | Self::Ldap, true) => {
+                "by default, after five failed logins a user is locked out for 15 minutes, and a user may be limited to \
+                 other addresses; wait, or ask an administrator"
+            }
+            (Self::Github, _) => {
+                "check that the token is current and may read the organization's members (read:org), and that you are one"
+            }
+            (Self::Aws, _) => {
+                "check --role, --aws-server-id and --aws-region, and whether that role is bound to the principal that `aws sts \
+                 get-caller-identity` prints"
             }
             (Self::Approle, _) => "check the role ID, and whether the secret ID has expired or is used up",
             (Self::Jwt | Self::Kubernetes, _) => {
@@ -124,8 +150,27 @@ impl LoginOptions {
             method: Some(method),
             path,
             role,
-            username: None,
+            ..Self::default()
         }
+    }
+
+    pub(super) fn with_aws(self, server_id: Option<String>, region: Option<String>, profile: Option<String>) -> Self {
+        Self {
+            aws_server_id: server_id,
+            aws_region: region,
+            aws_profile: profile,
+            ..self
+        }
+    }
+
+    /// The options of a login with a password.
+    pub(super) fn with_username(self, username: Option<String>) -> Self {
+        Self { username, ..self }
+    }
+
+    /// Whether a login with these options sends a credential that the user does not enter.
+    pub(crate) fn signs_implicitly(&self) -> bool {
+        self.method() == Method::Aws
     }
 
     pub(crate) fn method(&self) -> Method {
@@ -145,30 +190,37 @@ impl LoginOptions {
             self = Self {
                 role: self.role.or(last.role),
                 username: self.username.or(last.username),
+                aws_server_id: self.aws_server_id.or(last.aws_server_id),
+                aws_region: self.aws_region.or(last.aws_region),
+                aws_profile: self.aws_profile.or(last.aws_profile),
                 ..last
             };
         }
         self.method = Some(self.method());
         self.reject_unused(input)?;
+        self.aws().check()?;
         Ok(self)
     }
 
     fn reject_unused(&self, input: &LoginInput) -> Result<(), CliError> {
-        use Method::{Approle, Cert, Jwt, Kubernetes, Oidc, Token, Userpass};
-        let options: [(&str, bool, &[Method]); 10] = [
+        use Method::{Approle, Aws, Cert, Github, Jwt, Kubernetes, Ldap, Oidc, Token, Userpass};
+        let options: [(&str, bool, &[Method]); 13] = [
             (
                 "--path",
                 self.path.is_some(),
-                &[Oidc, Userpass, Approle, Jwt, Kubernetes, Cert],
+                &[Oidc, Userpass, Ldap, Github, Aws, Approle, Jwt, Kubernetes, Cert],
             ),
-            ("--role", self.role.is_some(), &[Oidc, Jwt, Kubernetes, Cert]),
-            ("--username", self.username.is_some(), &[Userpass]),
+            ("--role", self.role.is_some(), &[Oidc, Jwt, Kubernetes, Cert, Aws]),
+            ("--username", self.username.is_some(), &[Userpass, Ldap]),
+            ("--aws-server-id", self.aws_server_id.is_some(), &[Aws]),
+            ("--aws-region", self.aws_region.is_some(), &[Aws]),
+            ("--aws-profile", self.aws_profile.is_some(), &[Aws]),
             ("--role-id", input.role_id.is_some(), &[Approle]),
             ("--role-id-file", input.role_id_file.is_some(), &[Approle]),
             (
                 "--file",
                 input.file.is_some(),
-                &[Userpass, Approle, Jwt, Kubernetes, Token],
+                &[Userpass, Ldap, Github, Approle, Jwt, Kubernetes, Token],
             ),
             ("--github-audience", input.github_audience.is_some(), &[Jwt]),
             ("--use-vault-token", input.use_vault_token, &[Token]),
@@ -185,6 +237,8 @@ impl LoginOptions {
             ("--path", self.path.as_deref()),
             ("--role", self.role.as_deref()),
             ("--username", self.username.as_deref()),
+            ("--aws-server-id", self.aws_server_id.as_deref()),
+            ("--aws-region", self.aws_region.as_deref()),
         ];
         let options = options.into_iter();
         options
@@ -214,19 +268,14 @@ impl LoginOptions {
         let result = match method {
             Method::Token => return input.read_token().map(IssuedToken::existing),
             Method::Oidc => input.browser.log_in(mount, role).await,
-            Method::Userpass => {
-                let username = self.username.clone().map_or_else(prompt_username, Ok)?;
-                let route = format!("login/{}", utf8_percent_encode(&username, NON_ALPHANUMERIC));
-                self.username = Some(username);
-                let text = read_secret(input.file.as_deref(), "Password")?;
-                let password = without_line_ending(&text);
-                if password.is_empty() {
-                    return Err(CliError::Invalid(
-                        "the password is empty; nothing was sent".into(),
-                    ));
-                }
-                mount.log_in(&route, &fields([("password", password)])).await
+            Method::Userpass | Method::Ldap => {
+                return self.log_in_with_password(mount, input.file.as_deref()).await;
             }
+            Method::Github => {
+                let text = read_secret(input.file.as_deref(), "GitHub token")?;
+                return self.log_in_with_github(mount, single_word(&text, "GitHub token")?).await;
+            }
+            Method::Aws => return self.log_in_with_aws(mount, timeout).await,
             Method::Approle => {
                 let role_id = input.read_role_id()?;
                 let text = read_secret(input.file.as_deref(), "Secret ID")?;
@@ -256,6 +305,47 @@ impl LoginOptions {
             return Err(CliError::Usage("--method kubernetes needs --role".into()));
         }
         Ok(())
+    }
+
+    pub(super) fn aws(&self) -> AwsLogin<'_> {
+        AwsLogin {
+            role: self.role.as_deref().unwrap_or_default(),
+            region: self.aws_region.as_deref(),
+            server_id: self.aws_server_id.as_deref(),
+            profile: self.aws_profile.as_deref(),
+        }
+    }
+
+    pub(super) async fn log_in_with_password(
+        &mut self,
+        mount: &AuthMount,
+        file: Option<&Path>,
+    ) -> Result<IssuedToken, CliError> {
+        let username = match &self.username {
+            Some(username) => username.clone(),
+            None => prompt_username(self.method())?,
+        };
+        let route = format!("login/{}", utf8_percent_encode(&username, NON_ALPHANUMERIC));
+        self.username = Some(username);
+        let text = read_secret(file, "Password")?;
+        let password = without_line_ending(&text);
+        if password.is_empty() {
+            return Err(CliError::Invalid(
+                "the password is empty; nothing was sent".into(),
+            ));
+        }
+        let result = mount.log_in(&route, &fields([("password", password)])).await;
+        result.map_err(|error| self.explain(error))
+    }
+
+    pub(super) async fn log_in_with_github(&self, mount: &AuthMount, token: &str) -> Result<IssuedToken, CliError> {
+        let result = mount.log_in("login", &fields([("token", token)])).await;
+        result.map_err(|error| self.explain(error))
+    }
+
+    pub(super) async fn log_in_with_aws(&self, mount: &AuthMount, timeout: Duration) -> Result<IssuedToken, CliError> {
+        let result = self.aws().log_in(mount, timeout).await;
+        result.map_err(|error| self.explain(error))
     }
 
     pub(super) async fn log_in_with_approle(
@@ -387,14 +477,14 @@ pub(super) fn read_secret(file: Option<&Path>, prompt: &str) -> Result<Zeroizing
     Ok(Zeroizing::new(text))
 }
 
-fn prompt_username() -> Result<String, CliError> {
+fn prompt_username(method: Method) -> Result<String, CliError> {
     let mut line = String::new();
     if io::stdin().is_terminal() {
         eprint!("Username: ");
         io::stdin().read_line(&mut line)?;
     }
     match line.trim() {
-        "" => Err(CliError::Usage("--method userpass needs --username".into())),
+        "" => Err(CliError::Usage(format!("--method {} needs --username", method.name()))),
         name => Ok(name.to_owned()),
     }
 }

@@ -5,14 +5,16 @@
 //! | `method` | the options and the input of each auth method |
 //! | `oidc` | the browser and device flows |
 //! | `github` | the ID token of a GitHub Actions job |
+//! | `aws` | the signed request of an AWS login, and the sources of its keys |
 //! | `automatic` | the login that `run` and `export` do themselves, whose token is not stored |
 //! | `team_command` | the first login of other users, for `--print-command` |
-//! | `test_login` | a browser login whose token is not stored |
+//! | `test_login` | a login whose token is not stored |
 //! | `api` | the requests to the Vault API |
 //! | `logout`, `whoami` | those commands |
 
 mod api;
 mod automatic;
+mod aws;
 mod github;
 mod logout;
 mod method;
@@ -25,7 +27,7 @@ pub use automatic::{AutomaticLogin, AutomaticLoginArgs, TemporaryToken};
 pub use logout::Logout;
 pub(crate) use method::LoginOptions;
 pub use method::without_line_ending;
-pub use test_login::{TestLogin, read_credential};
+pub use test_login::{DirectoryTestLogin, TestLogin, read_credential};
 pub use whoami::Whoami;
 
 use super::{
@@ -48,9 +50,12 @@ const DEFAULT_CONTEXT: &str = "default";
 /// Log in, and store the token for later commands
 ///
 /// The first login needs the cluster's addresses, and --ca-sha256 or --ca unless the system trusts its CA. They are stored
-/// in a context, which becomes the current one, along with the token. Later logins default to the same --method, --path, --namespace, --role and --username.
+/// in a context, which becomes the current one, along with the token. Later logins default to the same --method, --path, --namespace, --role, --username and --aws-* options.
 ///
 /// Passwords and tokens are read from a hidden prompt, standard input or a file, and never from an argument.
+///
+/// The aws method signs with the first keys that it finds: AWS_ACCESS_KEY_ID, a web identity, a profile, a container role or an
+/// instance role. It does not support profiles with role_arn and source_profile, IAM Identity Center or credential_process.
 #[derive(Args, Debug)]
 pub struct Login {
     #[command(flatten)]
@@ -59,7 +64,7 @@ pub struct Login {
     #[arg(long, value_name = "PATH")]
     namespace: Option<String>,
     /// Do not log in, but print the command with which your team does, including the CA's fingerprint
-    #[arg(long, conflicts_with_all = ["role_id", "role_id_file", "file", "github_audience", "use_vault_token", "no_browser", "callback_port"])]
+    #[arg(long, conflicts_with_all = ["role_id", "role_id_file", "file", "aws_profile", "github_audience", "use_vault_token", "no_browser", "callback_port"])]
     print_command: bool,
     #[command(flatten)]
     input: LoginInput,

@@ -54,6 +54,9 @@ enum Credentials {
     GitHub {
         audience: String,
     },
+    GitHubToken(Source),
+    /// The keys are looked for at each login.
+    Aws,
 }
 
 impl AutomaticLogin {
@@ -67,7 +70,9 @@ impl AutomaticLogin {
         let source = match &self.credentials {
             Credentials::AppRole { secret_id, .. } => secret_id.as_ref(),
             Credentials::WrappedAppRole { secret_id, .. } => Some(secret_id.source()),
-            Credentials::Jwt(source) => Some(source),
+            Credentials::Jwt(source) | Credentials::GitHubToken(source) => Some(source),
+            // The program needs its keys for AWS itself, and could get those of a role without any variable.
+            Credentials::Aws => None,
             Credentials::GitHub { .. } => return github::VARIABLES.iter().any(|variable| name == *variable),
         };
         let secret = source.and_then(Source::last_value);
@@ -92,6 +97,11 @@ impl AutomaticLogin {
                 let jwt = source.read()?;
                 options.log_in_with_jwt(mount, &jwt).await?
             }
+            Credentials::GitHubToken(source) => {
+                let token = source.read()?;
+                options.log_in_with_github(mount, &token).await?
+            }
+            Credentials::Aws => options.log_in_with_aws(mount, self.anonymous.timeout()).await?,
             Credentials::GitHub { audience } => {
                 let jwt = github::request_id_token(audience, self.anonymous.timeout()).await?;
                 options.log_in_with_jwt(mount, &jwt).await?

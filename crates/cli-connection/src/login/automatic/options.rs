@@ -33,7 +33,7 @@ pub struct AutomaticLoginArgs {
     /// The namespace of the auth method, or "root". Default: CONCLAVE_LOGIN_NAMESPACE, --namespace, or that of the context
     #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
     login_namespace: Option<String>,
-    /// The role to log in with (jwt, kubernetes). Default: CONCLAVE_LOGIN_ROLE
+    /// The role to log in with (jwt, kubernetes, aws). Default: CONCLAVE_LOGIN_ROLE
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     role: Option<String>,
     /// The role ID (approle). Default: CONCLAVE_ROLE_ID
@@ -56,9 +56,23 @@ pub struct AutomaticLoginArgs {
     /// Request the ID token of this GitHub Actions job, with this audience (jwt). Default: CONCLAVE_GITHUB_AUDIENCE
     #[arg(long, value_name = "AUDIENCE", conflicts_with = "jwt_file", value_parser = NonEmptyStringValueParser::new())]
     github_audience: Option<String>,
+    /// Read the personal access token from this file, for each login (github). Default: CONCLAVE_GITHUB_TOKEN_FILE, or the
+    /// value in CONCLAVE_GITHUB_TOKEN
+    #[arg(long, value_name = "FILE")]
+    github_token_file: Option<PathBuf>,
+    /// The server ID to sign, which keeps other servers from accepting the request (aws). Default: CONCLAVE_AWS_SERVER_ID
+    #[arg(long, value_name = "ID")]
+    aws_server_id: Option<String>,
+    /// Sign for STS in this region (aws). Default: CONCLAVE_AWS_REGION, or the global endpoint
+    #[arg(long, value_name = "REGION")]
+    aws_region: Option<String>,
+    /// Use the keys of this profile (aws). Default: the first keys that are found, as for `conclave login`
+    #[arg(long, value_name = "NAME")]
+    aws_profile: Option<String>,
 }
 
-/// The methods of `conclave login` that need no person.
+/// The methods of `conclave login` that need no person. Passwords are left out, because repeating an outdated one would lock
+/// its account.
 #[derive(ValueEnum, Clone, Copy, Debug)]
 enum AutomaticMethod {
     /// A role ID and a secret ID
@@ -67,6 +81,10 @@ enum AutomaticMethod {
     Jwt,
     /// The pod's service account
     Kubernetes,
+    /// A request signed with the workload's AWS keys
+    Aws,
+    /// A personal access token of GitHub
+    Github,
 }
 
 impl AutomaticLoginArgs {
@@ -83,10 +101,10 @@ impl AutomaticLoginArgs {
             return Ok((connection.resolve()?, None));
         };
         let role = match method {
-            Method::Approle => None,
+            Method::Approle | Method::Github => None,
             _ => option_or_variable(&self.role, "CONCLAVE_LOGIN_ROLE")?,
         };
-        let options = LoginOptions::new(
+        let mut options = LoginOptions::new(
             method,
             option_or_variable(&self.path, "CONCLAVE_LOGIN_PATH")?,
             role,
@@ -94,6 +112,16 @@ impl AutomaticLoginArgs {
         options.check_role()?;
         let credentials = match method {
             Method::Approle => self.approle_credentials(options.mount_path())?,
+            Method::Aws => {
+                options = options.with_aws(
+                    option_or_variable(&self.aws_server_id, "CONCLAVE_AWS_SERVER_ID")?,
+                    option_or_variable(&self.aws_region, "CONCLAVE_AWS_REGION")?,
+                    self.aws_profile.clone(),
+                );
+                options.aws().check()?;
+                Credentials::Aws
+            }
+            Method::Github => self.github_credentials()?,
             _ => self.jwt_credentials(method)?,
         };
         let resolved_connection = connection.resolve_anonymous()?;
@@ -119,7 +147,7 @@ impl AutomaticLoginArgs {
             }
             None if !connection.has_credential_option() => {
                 let invalid =
-                    |_| CliError::Usage(format!("{METHOD_VARIABLE} must be approle, jwt or kubernetes"));
+                    |_| CliError::Usage(format!("{METHOD_VARIABLE} must be approle, jwt, kubernetes, aws or github"));
                 let parse = |name: String| AutomaticMethod::from_str(&name, false).map_err(invalid);
                 variable(METHOD_VARIABLE)?.map(parse).transpose()?
             }
@@ -129,22 +157,28 @@ impl AutomaticLoginArgs {
             AutomaticMethod::Approle => Method::Approle,
             AutomaticMethod::Jwt => Method::Jwt,
             AutomaticMethod::Kubernetes => Method::Kubernetes,
+            AutomaticMethod::Aws => Method::Aws,
+            AutomaticMethod::Github => Method::Github,
         }))
     }
 
     fn reject_unused(&self, method: Option<Method>) -> Result<(), CliError> {
-        use Method::{Approle, Jwt, Kubernetes};
-        let all: &[Method] = &[Approle, Jwt, Kubernetes];
-        let options: [(&str, bool, &[Method]); 9] = [
+        use Method::{Approle, Aws, Github, Jwt, Kubernetes};
+        let all: &[Method] = &[Approle, Jwt, Kubernetes, Aws, Github];
+        let options: [(&str, bool, &[Method]); 13] = [
             ("--path", self.path.is_some(), all),
             ("--login-namespace", self.login_namespace.is_some(), all),
-            ("--role", self.role.is_some(), &[Jwt, Kubernetes]),
+            ("--role", self.role.is_some(), &[Jwt, Kubernetes, Aws]),
             ("--role-id", self.role_id.is_some(), &[Approle]),
             ("--role-id-file", self.role_id_file.is_some(), &[Approle]),
             ("--secret-id-file", self.secret_id_file.is_some(), &[Approle]),
             ("--secret-id-wrapped", self.secret_id_wrapped, &[Approle]),
             ("--jwt-file", self.jwt_file.is_some(), &[Jwt, Kubernetes]),
             ("--github-audience", self.github_audience.is_some(), &[Jwt]),
+            ("--github-token-file", self.github_token_file.is_some(), &[Github]),
+            ("--aws-server-id", self.aws_server_id.is_some(), &[Aws]),
+            ("--aws-region", self.aws_region.is_some(), &[Aws]),
+            ("--aws-profile", self.aws_profile.is_some(), &[Aws]),
         ];
         reject_unused(method, &options)
     }
@@ -176,6 +210,14 @@ impl AutomaticLoginArgs {
             )),
             secret_id => Ok(Credentials::AppRole { role_id, secret_id }),
         }
+    }
+
+    /// GITHUB_TOKEN is not read: it is set for other programs, and the server could do all that it allows.
+    fn github_credentials(&self) -> Result<Credentials, CliError> {
+        let source = source("GitHub token", &self.github_token_file, "CONCLAVE_GITHUB_TOKEN")?;
+        source.map(Credentials::GitHubToken).ok_or_else(|| {
+            CliError::Usage("--method github needs --github-token-file or CONCLAVE_GITHUB_TOKEN".to_owned())
+        })
     }
 
     fn jwt_credentials(&self, method: Method) -> Result<Credentials, CliError> {

@@ -1,4 +1,4 @@
-//! Where a role ID, secret ID or JWT comes from.
+//! Where a role ID, secret ID, JWT or GitHub token comes from.
 
 use crate::{CliError, login::method::read_secret};
 use conclave_types::credential;
