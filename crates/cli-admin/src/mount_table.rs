@@ -1,6 +1,6 @@
 //! What secrets engines and auth methods share: their paths, and the requests that read and change them.
 
-use crate::text::in_namespace;
+use crate::{auth::LockoutConfig, text::in_namespace};
 use conclave_cli_connection::{
     location::shell_word,
     vault::{Lookup, VaultRequest, VaultSession},
@@ -36,6 +36,8 @@ pub(crate) struct MountConfig {
     pub(crate) default_lease_ttl: u64,
     pub(crate) max_lease_ttl: u64,
     listing_visibility: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) user_lockout_config: Option<LockoutConfig>,
 }
 
 impl MountPath {

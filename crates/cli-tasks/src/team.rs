@@ -83,7 +83,7 @@ struct TeamOptions {
     /// Add the members of this group of the identity provider. Can be repeated
     #[arg(long, value_name = "GROUP")]
     sso_group: Vec<String>,
-    /// The OIDC auth method that reports those groups. Default: that of `conclave sso setup`, or the only one
+    /// The OIDC, LDAP or GitHub auth method that reports those groups. Default: that of `conclave sso`, or the only one
     #[arg(long, value_name = "PATH")]
     sso_path: Option<String>,
     /// Add a person who has logged in before, by name or entity ID, or a userpass user. Can be repeated

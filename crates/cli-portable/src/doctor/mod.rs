@@ -6,11 +6,12 @@
 //! | `nodes` | evaluates the probes: DNS, connection, TLS, clock, seal and quorum |
 //! | `credential` | asks the nodes who the caller is |
 //! | `operator` | the checks that need `operate`: versions, members and the nodes' own warnings |
-//! | `facts` | what those checks learned, for the next six |
+//! | `facts` | what those checks learned, for the next seven |
 //! | `audit_devices` | whether the audit devices keep up |
 //! | `engine_keys` | whether transit keys are backed up and far from their limits |
 //! | `certificates` | whether issuers, revocation lists or certificates need attention |
 //! | `external_effects` | whether database and AWS mounts are paused, or late with clean-ups and rotations |
+//! | `logins` | LDAP and AWS auth methods, and the keys and issuers of identity tokens |
 //! | `recovery` | tries the seal slots, the unseal keys and the newest backup |
 //! | `checklist` | evaluates the production checklist |
 //! | `report` | the findings and their output |
@@ -22,6 +23,7 @@ mod credential;
 mod engine_keys;
 mod external_effects;
 mod facts;
+mod logins;
 mod nodes;
 mod operator;
 mod probe;
@@ -48,7 +50,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Checks DNS, TCP, TLS, clocks, seal and quorum at each address, and then your credential, and says what to do about each
 /// problem. It changes nothing and needs no permission. With `operate` it also compares the nodes' versions, reports their
-/// warnings, and warns about what the production checklist lacks.
+/// warnings, checks LDAP and AWS logins and identity tokens, and warns about what the production checklist lacks.
 ///
 /// Exits with 0 if there are at most warnings. Otherwise the first failure decides: 2 for the configuration, 4 for the
 /// credential, and 6 for anything else.
@@ -83,6 +85,7 @@ impl Doctor {
             engine_keys::check(facts, &mut report).await;
             certificates::check(facts, &mut report).await;
             external_effects::check(facts, &mut report).await;
+            Box::pin(logins::check(facts, &self.connection, format, &mut report)).await;
         }
         drop(progress);
         if let Some(mut facts) = facts {

@@ -27,12 +27,14 @@ pub(super) enum Check {
     Keys,
     Issuers,
     Effects,
+    Logins,
+    Identity,
     Audit,
     Recovery,
     Checklist,
 }
 
-const CHECKS: [(Check, &str); 17] = [
+const CHECKS: [(Check, &str); 19] = [
     (Check::Config, "config"),
     (Check::Dns, "dns"),
     (Check::Connection, "connection"),
@@ -47,6 +49,8 @@ const CHECKS: [(Check, &str); 17] = [
     (Check::Keys, "keys"),
     (Check::Issuers, "issuers"),
     (Check::Effects, "effects"),
+    (Check::Logins, "logins"),
+    (Check::Identity, "identity"),
     (Check::Audit, "audit"),
     (Check::Recovery, "recovery"),
     (Check::Checklist, "checklist"),

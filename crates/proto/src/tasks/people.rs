@@ -98,7 +98,9 @@ impl Person {
         self.is_application = is_application && (self.is_application || self.logins.is_empty());
         let account = Some(&login.name).filter(|_| login.method != "approle");
         let claims = [READABLE_NAME_KEY, "email", "username"].map(|key| reported.get(key));
-        let names: Vec<&String> = claims.into_iter().chain([account]).flatten().collect();
+        // An LDAP alias can be a DN.
+        let typed_name = reported.get("name").filter(|_| login.method == "ldap");
+        let names: Vec<&String> = claims.into_iter().chain([typed_name, account]).flatten().collect();
         if let Some(name) = names.first().copied().or(login.role.as_ref())
             && self.name.starts_with("entity_")
         {

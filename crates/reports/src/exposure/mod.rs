@@ -10,6 +10,7 @@ mod credential_entries;
 mod descendants;
 mod fields;
 mod keys;
+mod oidc_clients;
 mod role_ids;
 mod rotation;
 mod tally;
@@ -194,7 +195,7 @@ impl Exposure {
         Ok(summary)
     }
 
-    /// Counts the selected entries of the identity and its descendants, and notes who of them logged in with OIDC.
+    /// Counts the selected entries of the identity and its descendants, and notes who of them logged in with OIDC, LDAP or GitHub.
     fn add_activity(
         &self,
         descendants: &Descendants,
@@ -212,7 +213,7 @@ impl Exposure {
                     if self.source_of(descendants, hit, details) == Some(source) {
                         tally.add(hit, details, output)?;
                         if let Some(identity) = details.identity.as_deref()
-                            && identity.method.as_deref() == Some("oidc")
+                            && matches!(identity.method.as_deref(), Some("oidc" | "ldap" | "github"))
                             && sso_entities.len() < ENTITIES_MAX
                         {
                             sso_entities.extend(identity.entity_id.iter().map(|id| format!("entity:{id}")));

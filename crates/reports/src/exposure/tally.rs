@@ -7,6 +7,7 @@ use super::{
     certificates,
     credential_entries::{credential_name, issued_principal, spent_wrapping_token},
     keys,
+    oidc_clients::{self, SecretChanges},
     rotation::Assessor,
     wrapping::WrappingTokens,
 };
@@ -80,6 +81,8 @@ struct Requests {
     explanation: Option<String>,
     /// Whether it is a database or AWS credential.
     is_account: bool,
+    /// Whether it is the secret of an OIDC client.
+    is_client_secret: bool,
 }
 
 /// The maximum number of rows in memory.
@@ -128,6 +131,12 @@ impl<'a> Tally<'a> {
         }
         if let Some(state) = accounts::assess(self.snapshot, hit, details)? {
             return self.add_account(hit, details, state, output);
+        }
+        if let Some(path) = oidc_clients::signed_in_client(entry.action, details) {
+            return self.add_oidc_client(hit, details, ExposureKind::Credential, path, output);
+        }
+        if let Some(path) = oidc_clients::disclosed_client(entry.action, details) {
+            return self.add_oidc_client(hit, details, ExposureKind::Read, path, output);
         }
         // An export leaves a receipt for each of its secrets. They share one row.
         let receipt = details.detail.as_deref().and_then(ExportReceipt::from_detail);
@@ -230,6 +239,43 @@ impl<'a> Tally<'a> {
         self.bound_rows(output)
     }
 
+    /// Counts a sign-in to an application, whose session is unknown here, or a read of its client secret.
+    fn add_oidc_client(
+        &mut self,
+        hit: &FoundEntry,
+        details: &PlainRecord,
+        kind: ExposureKind,
+        path: String,
+        output: &mut ReportOutput,
+    ) -> Result<(), ReportError> {
+        let key = RowKey {
+            kind,
+            path: Some(path),
+            version: None,
+            action: hit.entry.action,
+            secret: None,
+            subject: None,
+        };
+        let requests = self.rows.entry(key).or_insert_with(|| Requests::new(None));
+        requests.is_client_secret = kind == ExposureKind::Read;
+        let detail = if requests.is_client_secret { "client secret" } else { "session at the application" };
+        requests.add(hit, details, Some(detail), None);
+        requests.explanation = Some(oidc_clients::SESSION_EXPLANATION.to_owned()).filter(|_| !requests.is_client_secret);
+        self.bound_rows(output)
+    }
+
+    /// The changes of client secrets since the first read of one.
+    fn client_secret_changes(&self, output: &mut ReportOutput) -> Result<SecretChanges, ReportError> {
+        let reads = self.rows.values().filter(|requests| requests.is_client_secret);
+        match reads.map(|requests| requests.last_ms).min() {
+            Some(since_ms) => {
+                let requests = self.revocations.with_period(Some(since_ms), None);
+                SecretChanges::find(self.snapshot, &requests, output)
+            }
+            None => Ok(SecretChanges::default()),
+        }
+    }
+
     /// Marks the accounts as unknown whose leases have ended without their removal.
     fn mark_abandoned_accounts(&mut self, output: &mut ReportOutput) -> Result<(), ReportError> {
         let has_ended = |requests: &Requests| requests.is_account && requests.valid_leases == 0;
@@ -296,8 +342,13 @@ impl<'a> Tally<'a> {
 
     fn write_rows(&mut self, output: &mut ReportOutput) -> Result<(), ReportError> {
         self.mark_abandoned_accounts(output)?;
+        let secret_changes = self.client_secret_changes(output)?;
         for (key, requests) in mem::take(&mut self.rows) {
-            let row = self.row(key, requests, output)?;
+            let client_path = key.path.clone().filter(|_| requests.is_client_secret);
+            let mut row = self.row(key, requests, output)?;
+            if let Some(path) = client_path {
+                secret_changes.assess(&path, row.last_ms, &mut row);
+            }
             self.totals.add(&row);
             output.row(&row)?;
             output.keep_alive()?;
@@ -384,6 +435,7 @@ impl Requests {
             has_unknown_lease: false,
             explanation: None,
             is_account: false,
+            is_client_secret: false,
         }
     }
 

@@ -28,6 +28,8 @@ pub(super) struct Account {
     pub direct_group_ids: Vec<String>,
     pub inherited_group_ids: Vec<String>,
     pub alias_ids: BTreeMap<String, String>,
+    /// The name that they type at each LDAP method, by its accessor. The alias can be a DN instead.
+    pub directory_names: BTreeMap<String, String>,
 }
 
 #[derive(Deserialize)]
@@ -76,9 +78,13 @@ impl Account {
         let entity: EntityView = parse(data)?;
         let metadata = entity.metadata.unwrap_or_default();
         let mut person = Person::of_entity(&entity.id, &entity.name, &metadata, entity.disabled);
-        let mut alias_ids = BTreeMap::new();
+        let (mut alias_ids, mut directory_names) = (BTreeMap::new(), BTreeMap::new());
         for alias in entity.aliases {
             alias_ids.insert(alias.mount_accessor.clone(), alias.id);
+            let name = alias.metadata.as_ref().and_then(|metadata| metadata.get("name"));
+            if let Some(name) = name.filter(|_| alias.mount_type == "ldap") {
+                directory_names.insert(alias.mount_accessor.clone(), name.clone());
+            }
             let is_role_id = alias.mount_accessor.starts_with("auth_approle_");
             let login = PersonLogin {
                 mount: alias.mount_path,
@@ -105,7 +111,13 @@ impl Account {
             direct_group_ids: entity.direct_group_ids,
             inherited_group_ids: entity.inherited_group_ids,
             alias_ids,
+            directory_names,
         })
+    }
+
+    /// The name by which an LDAP or GitHub method maps them.
+    pub(super) fn user_name<'a>(&'a self, login: &'a PersonLogin) -> &'a str {
+        self.directory_names.get(&login.accessor).unwrap_or(&login.name)
     }
 
     /// Their userpass users, each as `ACCESSOR/NAME`.

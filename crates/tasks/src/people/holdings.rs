@@ -3,10 +3,12 @@
 use super::{
     directory::{Account, USERPASS, user_id},
     inquiry::{Inquiry, parse, text},
+    mappings,
     tokens::Token,
 };
 use crate::{TaskError, api::strings};
 use conclave_proto::tasks::people::{Application, HeldPolicy, Membership, PolicyRule};
+use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Each group and policy takes one request.
@@ -57,6 +59,12 @@ impl Holdings {
                 ),
                 (Some(directory), Some(role)) => (format!("{directory}{role}"), format!("role {role}")),
                 _ if login.method == "token" => continue,
+                _ if mappings::has_mappings(&login.method) => {
+                    if mappings::add_policies(&mut holdings, inquiry, account, login).boxed().await? {
+                        holdings.login_ids.push(user_id(login));
+                    }
+                    continue;
+                }
                 _ => {
                     holdings.login_ids.push(user_id(login));
                     continue;

@@ -84,6 +84,10 @@ impl Inquiry {
         self.lock().iter().map(|(_, sentence)| sentence.clone()).collect()
     }
 
+    pub(super) fn is_unknown(&self, subject: &str) -> bool {
+        self.lock().iter().any(|(known_subject, _)| known_subject == subject)
+    }
+
     pub(super) fn has_unknown(&self) -> bool {
         !self.lock().is_empty()
     }

@@ -5,6 +5,7 @@
 //! | `inquiry` | a task's reads, and what they could not find out |
 //! | `directory` | lists people, and resolves a name to one of them |
 //! | `tokens`, `activity`, `holdings` | someone's tokens, last request, groups and policies |
+//! | `mappings` | the policies of LDAP and GitHub logins, and what offboarding leaves of those |
 //! | `details`, `applications` | the view of a person, and the list and view of applications |
 //! | `app_tokens` | revokes the tokens of an application's former login |
 //! | `users` | adds and removes userpass users, and sets their passwords |
@@ -29,6 +30,7 @@ mod dynamic_credentials;
 mod exposure;
 mod holdings;
 mod inquiry;
+mod mappings;
 mod offboard;
 mod passwords;
 mod remaining;

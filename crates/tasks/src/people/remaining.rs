@@ -3,13 +3,16 @@
 use super::{
     directory::{self, Account},
     inquiry::{AuthMount, Inquiry},
+    mappings,
 };
 use crate::{TaskError, api::strings};
 use conclave_proto::{
+    reports::{ExposureKind, ExposureRow},
     tasks::people::{RemainingAccess, RemainingKind},
     views::GrantList,
 };
 use conclave_types::name::matches_glob;
+use futures::FutureExt;
 use serde_json::Value;
 
 const CERT_ROLES_MAX: usize = 200;
@@ -32,6 +35,8 @@ pub(super) async fn find(inquiry: &Inquiry, account: &Account) -> Result<Vec<Rem
         for mount in mounts.unwrap_or_default() {
             if mount.method == "cert" {
                 remaining.extend(cert_roles(inquiry, account, &mount).await?);
+            } else if mappings::has_mappings(&mount.method) {
+                remaining.extend(mappings::remaining(inquiry, account, &mount).boxed().await?);
             }
         }
     }
@@ -49,12 +54,23 @@ pub(super) async fn find(inquiry: &Inquiry, account: &Account) -> Result<Vec<Rem
         if matches!(login.method.as_str(), "oidc" | "jwt") {
             let advice = "Disable their account at the provider too, or they can log in again at another auth method or namespace that trusts it.";
             remaining.push(item(RemainingKind::Provider, &login.mount, advice));
+        } else if login.method == "aws" {
+            let advice = "Only AWS can end their IAM user or their right to assume a role. Remove that, or they can log in with any other role that is bound to it.";
+            remaining.push(item(RemainingKind::Provider, &login.mount, advice));
         }
     }
     Ok(remaining)
 }
 
-fn item(kind: RemainingKind, name: &str, advice: &str) -> RemainingAccess {
+/// The applications that they signed in to with this cluster as the OIDC provider. `rows` are those of their exposure report.
+pub(super) fn sign_ins(rows: &[ExposureRow]) -> impl Iterator<Item = RemainingAccess> {
+    let advice = "They signed in to this application. Offboarding ends their access tokens, but only the application can end its own session.";
+    let logins = rows.iter().filter(|row| row.kind == ExposureKind::Credential && row.action == "login");
+    let clients = logins.filter_map(|row| row.path.as_ref().filter(|path| path.contains("identity/oidc/client/")));
+    clients.map(|path| item(RemainingKind::External, path, advice))
+}
+
+pub(super) fn item(kind: RemainingKind, name: &str, advice: &str) -> RemainingAccess {
     RemainingAccess {
         kind,
         name: name.to_owned(),

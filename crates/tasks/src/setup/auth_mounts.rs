@@ -110,6 +110,11 @@ impl AuthMount {
         matches!(self.kind.as_str(), "jwt" | "oidc")
     }
 
+    /// Whether its logins report the groups that they are in.
+    pub(crate) fn reports_groups(&self) -> bool {
+        self.takes_jwts() || matches!(self.kind.as_str(), "ldap" | "github")
+    }
+
     pub(crate) fn config_path(&self) -> String {
         format!("auth/{}/config", self.path)
     }

@@ -70,6 +70,23 @@ impl SetupName {
         }
     }
 
+    /// Single sign-on with LDAP.
+    pub(crate) fn ldap() -> Self {
+        Self {
+            kind: SetupKind::Sso,
+            name: "ldap".to_owned(),
+        }
+    }
+
+    pub(crate) fn is_ldap(&self) -> bool {
+        self.kind == SetupKind::Sso && self.name == "ldap"
+    }
+
+    /// The CLI's command.
+    pub(crate) fn command(&self) -> &'static str {
+        if self.is_ldap() { "sso ldap" } else { self.kind.command() }
+    }
+
     /// The name of its policy, and of its group if it has one.
     pub(crate) fn policy(&self) -> String {
         format!("{}-{}", self.kind.command(), self.name)
@@ -98,16 +115,14 @@ impl SetupName {
             SetupKind::Sso => {
                 path == self.group_path()
                     || is_in_auth_mount("/config")
-                    || is_in_auth_mount(&format!("/role/{SSO_ROLE}"))
+                    || (!self.is_ldap() && is_in_auth_mount(&format!("/role/{SSO_ROLE}")))
             }
         }
     }
 
     pub(crate) fn not_found(&self) -> TaskError {
         TaskError::not_found(match self.kind {
-            SetupKind::Sso => {
-                "single sign-on is not set up by `conclave sso setup` in this namespace".to_owned()
-            }
+            SetupKind::Sso => format!("{self} is not set up by `conclave {} setup` in this namespace", self.command()),
             kind => format!(
                 "{self} does not exist; `conclave {} list` shows those that do",
                 kind.command()
@@ -119,6 +134,7 @@ impl SetupName {
 impl fmt::Display for SetupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
+            SetupKind::Sso if self.is_ldap() => f.write_str("single sign-on with LDAP"),
             SetupKind::Sso => f.write_str("single sign-on"),
             SetupKind::Team => write!(f, "team {}", self.name),
             SetupKind::App => write!(f, "application {}", self.name),

@@ -13,17 +13,22 @@ use crate::{Api, TaskError};
 use serde_json::json;
 use std::{collections::BTreeMap, mem};
 
-/// If the setup's role is missing and another auth method has it, changes the plan's record to that method.
+/// If the setup's role is missing and another auth method has it, changes the plan's record to that method. LDAP has no role,
+/// so its configuration is followed.
 pub(super) async fn follow(api: &Api, plan: &mut Plan) -> Result<(), TaskError> {
     let record = plan.record().filter(|record| record.phase == Phase::Complete);
     let digests = record.map(|record| record.objects.clone()).unwrap_or_default();
+    let (noun, separator, methods) = match plan.setup.is_ldap() {
+        true => (objects::CONFIGURATION, "/config", &["ldap"][..]),
+        false => ("role", "/role/", &["approle", "kubernetes", "jwt", "oidc", "aws"][..]),
+    };
     let Some((path, digest)) = digests
         .into_iter()
-        .find(|(path, _)| objects::kind_of(path) == "role")
+        .find(|(path, _)| objects::kind_of(path) == noun)
     else {
         return Ok(());
     };
-    let Some((old_mount, name)) = path.rsplit_once("/role/") else {
+    let Some((old_mount, name)) = path.rsplit_once(separator) else {
         return Ok(());
     };
     if plan.permissions.read(api, &path).await?.is_some() || plan.permissions.has_denial() {
@@ -31,12 +36,12 @@ pub(super) async fn follow(api: &Api, plan: &mut Plan) -> Result<(), TaskError> 
     }
     let mounts = AuthMounts::read(api, &mut plan.permissions).await?;
     let mut is_hidden = false;
-    let candidates = ["approle", "kubernetes", "jwt", "oidc"].map(|kind| mounts.of_kind(kind));
-    for mount in candidates.concat() {
+    let candidates: Vec<_> = methods.iter().flat_map(|kind| mounts.of_kind(kind)).collect();
+    for mount in candidates {
         if !input::auth_path(&mount.path).is_ok_and(|clean| clean == mount.path) {
             continue;
         }
-        match api.read(&format!("auth/{}/role/{name}", mount.path)).await {
+        match api.read(&format!("auth/{}{separator}{name}", mount.path)).await {
             Ok(Some(role)) if digest_of(&role) == digest => {
                 if let Some(record) = plan.policy.as_mut().and_then(|policy| policy.record.as_mut()) {
                     relocate(record, plan.setup.kind, old_mount, &mount.path);
@@ -51,7 +56,7 @@ pub(super) async fn follow(api: &Api, plan: &mut Plan) -> Result<(), TaskError> 
     }
     if is_hidden {
         plan.warn(format!(
-            "the role {path} was missing. If its auth method was moved, the role still exists there; delete it"
+            "the {noun} {path} was missing. If its auth method was moved, the {noun} still exists there; delete it"
         ));
     }
     Ok(())

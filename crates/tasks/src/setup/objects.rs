@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const GROUPS_PATH: &str = "identity/group/name/";
 
 /// The fields of a read that no write sets.
-const GENERATED_FIELDS: [&str; 9] = [
+const GENERATED_FIELDS: [&str; 10] = [
     "alias",
+    "bindpass_set",
     "creation_time",
     "id",
     "last_update_time",
@@ -94,7 +95,7 @@ impl ExistingObject {
         path: &str,
         record: Option<&Record>,
     ) -> Result<Option<Self>, TaskError> {
-        let Some(view) = api.read(path).await? else {
+        let Some(view) = api.read(path).await?.filter(|view| !is_unconfigured_directory(view)) else {
             return Ok(None);
         };
         let digest = digest_of(&view);
@@ -120,6 +121,11 @@ impl ExistingObject {
         let names = names.into_iter().filter(|name| own.get(name) != wanted.get(name));
         names.map(str::to_owned).collect()
     }
+}
+
+/// An LDAP method responds with its defaults until it is configured.
+fn is_unconfigured_directory(view: &Value) -> bool {
+    view["url"] == "ldap://127.0.0.1" && ["binddn", "userdn", "groupdn", "upndomain"].iter().all(|field| view[field] == "")
 }
 
 /// A group as it would be if none of the team's users had been deleted. Deleting an entity removes it from its groups,

@@ -314,10 +314,11 @@ impl Plan {
                 .as_ref()
                 .is_some_and(|secret| secret.value.is_none())
         {
-            self.reject(TaskError::invalid(format!(
-                "writing {} needs the client secret (--client-secret-file)",
-                object.path
-            )));
+            let secret = match self.setup.is_ldap() {
+                true => "the bind password (--bind-password-file)",
+                false => "the client secret (--client-secret-file)",
+            };
+            self.reject(TaskError::invalid(format!("writing {} needs {secret}", object.path)));
         }
         outcome
     }
@@ -377,6 +378,6 @@ impl Plan {
 pub(super) fn concurrent_change(setup: &SetupName) -> TaskError {
     TaskError::conflict(format!(
         "someone else changed {setup} at the same time; check its settings with `conclave {} show`",
-        setup.kind.command()
+        setup.command()
     ))
 }

@@ -87,7 +87,7 @@ impl Record {
         let header = format!(
             "# Managed by `conclave {}`. After an edit, that command no longer changes or removes this policy.\n\
              {RECORD_PREFIX}{json}\n",
-            setup.kind.command()
+            setup.command()
         );
         let rules = rules.to_text();
         let digest = policy_digest(setup, &format!("{header}{rules}"));

@@ -1,5 +1,7 @@
 //! Single sign-on: an OIDC auth method with one role, and a policy for the provider's groups of administrators.
+//! [`ldap`] does the same for a directory.
 
+pub mod ldap;
 mod settings;
 mod test_login;
 
@@ -16,6 +18,7 @@ use crate::{
         plan::{Expectation, Plan, Wanted},
         provider_groups,
         record::Phase,
+        rules::Rules,
         status,
     },
     teams::overlaps,
@@ -33,6 +36,9 @@ use settings::StoredSso;
 
 /// The description of the auth method. It marks the method as created by this task.
 const DESCRIPTION: &str = "Single sign-on (conclave sso)";
+const ALL_CAPABILITIES: [&str; 8] = [
+    "create", "read", "update", "patch", "delete", "list", "scan", "sudo",
+];
 
 pub async fn set_up(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     write(&api, request).boxed().await
@@ -97,7 +103,7 @@ async fn write(api: &Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
         plan.warn(warning);
     }
     let wanted = Wanted {
-        rules: stored.rules(api.namespace().is_empty()),
+        rules: administrator_rules(&stored.settings.admin_groups, api.namespace().is_empty()),
         settings: stored,
         objects,
     };
@@ -197,6 +203,29 @@ async fn is_removable(api: &Api, plan: &mut Plan, mount: &AuthMount) -> Result<b
             && config.is_none_or(|config| config.known_digest.is_some()),
     )
 }
+
+    /// The administrators' rules.
+    fn administrator_rules(admin_groups: &[String], is_root_namespace: bool) -> Rules {
+        let mut rules = Rules::default();
+        if admin_groups.is_empty() {
+            return rules;
+        }
+        // The `default` policy has narrower rules for the others, which would take precedence over `*`.
+        for path in [
+            "*",
+            "identity/entity/id/{{identity.entity.id}}",
+            "identity/entity/name/{{identity.entity.name}}",
+            "sys/leases/lookup",
+        ] {
+            rules.allow(path, &ALL_CAPABILITIES);
+        }
+        if is_root_namespace {
+            // A wildcard does not grant these.
+            rules.allow("sys/conclave/audit", &["read"]);
+            rules.allow("sys/conclave/operate", &["update"]);
+        }
+        rules
+    }
 
 /// Rejects a change that takes the caller out of the administrators' group, because they could not finish it.
 async fn keep_caller_an_administrator(

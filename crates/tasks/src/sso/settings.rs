@@ -9,7 +9,6 @@ use crate::{
         input,
         objects::{OwnedObject, SecretField},
         provider_groups,
-        rules::Rules,
     },
 };
 use conclave_proto::tasks::{
@@ -23,13 +22,10 @@ use serde_json::json;
 /// The redirect address of `conclave login` and of Vault's CLI.
 const CLI_REDIRECT_URI: &str = "http://localhost:8250/oidc/callback";
 /// A provider reports a person's groups only at a login, so this is how long a removal from one can go unnoticed.
-const TOKEN_TTL_S: u64 = 8 * 60 * 60;
+pub(super) const TOKEN_TTL_S: u64 = 8 * 60 * 60;
 const GOOGLE: &str = "https://accounts.google.com";
 /// The limit for scopes, and for required claims.
 const ITEMS_MAX: usize = 32;
-const ALL_CAPABILITIES: [&str; 8] = [
-    "create", "read", "update", "patch", "delete", "list", "scan", "sudo",
-];
 
 /// The settings as the policy's header holds them.
 #[derive(Deserialize, Serialize)]
@@ -171,29 +167,6 @@ impl StoredSso {
             "token_max_ttl": TOKEN_TTL_S,
         });
         OwnedObject::new(format!("auth/{}/role/{SSO_ROLE}", settings.path), data)
-    }
-
-    /// The administrators' rules.
-    pub(super) fn rules(&self, is_root_namespace: bool) -> Rules {
-        let mut rules = Rules::default();
-        if self.settings.admin_groups.is_empty() {
-            return rules;
-        }
-        // The `default` policy has narrower rules for the others, which would take precedence over `*`.
-        for path in [
-            "*",
-            "identity/entity/id/{{identity.entity.id}}",
-            "identity/entity/name/{{identity.entity.name}}",
-            "sys/leases/lookup",
-        ] {
-            rules.allow(path, &ALL_CAPABILITIES);
-        }
-        if is_root_namespace {
-            // A wildcard does not grant these.
-            rules.allow("sys/conclave/audit", &["read"]);
-            rules.allow("sys/conclave/operate", &["update"]);
-        }
-        rules
     }
 
     pub(super) fn warnings(&self, mount: &AuthMount) -> Vec<String> {

@@ -1,5 +1,6 @@
 //! Describes the token of a test login, and revokes it.
 
+use super::ldap::check;
 use crate::{
     Api, TaskError,
     api::strings,
@@ -12,7 +13,7 @@ use conclave_proto::tasks::{
 };
 use serde_json::{Value, json};
 
-/// Every request presents the test login's own token, so the caller needs no permission.
+/// Every request presents the test login's own token, so the caller needs no permission, except to see a directory's groups.
 pub async fn test(api: Api, request: SsoTestRequest) -> Result<SsoTestResult, TaskError> {
     let login = api.presenting(StepCredential::Token(request.token.0));
     // Unlike `lookup-self`, this does not repeat the token in its response.
@@ -24,7 +25,7 @@ pub async fn test(api: Api, request: SsoTestRequest) -> Result<SsoTestResult, Ta
         caller => caller?,
     };
     let identity = &caller["identity"];
-    if !matches!(identity["method"].as_str(), Some("oidc" | "jwt")) {
+    if !matches!(identity["method"].as_str(), Some("oidc" | "jwt" | "ldap")) {
         return Err(TaskError::invalid(
             "the token is not from single sign-on; it was not revoked",
         ));
@@ -32,6 +33,9 @@ pub async fn test(api: Api, request: SsoTestRequest) -> Result<SsoTestResult, Ta
     let description = describe(&login, &caller).await;
     let revocation = login.write("auth/token/revoke-self", &json!({})).await;
     let mut result = description?;
+    if identity["method"] == "ldap" {
+        add_directory_groups(&api, identity, &mut result).await;
+    }
     if let Err(error) = revocation {
         result.warnings.push(format!(
             "the test login's token was not revoked: {}",
@@ -39,6 +43,20 @@ pub async fn test(api: Api, request: SsoTestRequest) -> Result<SsoTestResult, Ta
         ));
     }
     Ok(result)
+}
+
+/// A token does not record a directory's groups, so the caller asks for them.
+async fn add_directory_groups(api: &Api, identity: &Value, result: &mut SsoTestResult) {
+    let api = api.in_namespace(identity["auth_namespace"].as_str().unwrap_or_default());
+    let mount = identity["auth_mount"].as_str().unwrap_or_default();
+    match check::find_user(&api, mount, &result.name).await {
+        Ok(user) => result.groups = user.and_then(|user| user.groups),
+        Err(error) => result.warnings.push(format!("the directory's groups are unknown: {}", error.message)),
+    }
+    if result.groups.as_ref().is_some_and(Vec::is_empty) {
+        let warning = "the directory has no group with this person. If it should, check --group-dn and --preset";
+        result.warnings.push(warning.to_owned());
+    }
 }
 
 async fn describe(login: &Api, caller: &Value) -> Result<SsoTestResult, TaskError> {
@@ -68,10 +86,13 @@ async fn describe(login: &Api, caller: &Value) -> Result<SsoTestResult, TaskErro
             .as_str()
             .and_then(|list| serde_json::from_str(list).ok()),
         teams: teams.map(str::to_owned).collect(),
-        is_administrator: policies.contains(&SetupName::sso().policy()),
+        is_administrator: [SetupName::sso(), SetupName::ldap()].iter().any(|setup| policies.contains(&setup.policy())),
         policies,
         warnings: Vec::new(),
     };
+    if identity["method"] == "ldap" {
+        return Ok(result);
+    }
     if metadata[READABLE_NAME_KEY].is_null() {
         result.warnings.push(
             "the provider sent no verified email address and no user name, so this person appears by their subject; check the \

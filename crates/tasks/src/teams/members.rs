@@ -117,6 +117,8 @@ fn readable_names(alias: &Value) -> Vec<String> {
     let names = match alias["mount_type"].as_str() {
         _ if !alias["custom_metadata"][APP_KEY].is_null() => vec![],
         Some("userpass") => vec![&alias["name"]],
+        Some("ldap") => vec![&alias["metadata"]["name"], &alias["name"]],
+        Some("github") => vec![&alias["name"]],
         Some("oidc") => vec![&alias["metadata"][READABLE_NAME_KEY], &alias["name"]],
         Some("jwt") => vec![&alias["metadata"][READABLE_NAME_KEY]],
         _ => vec![],

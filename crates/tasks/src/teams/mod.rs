@@ -20,12 +20,19 @@ use conclave_proto::{
     messages::ErrorCode,
     tasks::{
         ListPage, ListRequest, ObjectState, RemoveRequest, ShowRequest, TaskReport,
-        sso::SsoSettings,
         teams::{Team, TeamRequest, TeamResult, TeamSettings},
     },
 };
 use futures::FutureExt;
+use serde::Deserialize;
 use serde_json::json;
+
+/// What a team needs of single sign-on, with OIDC or LDAP.
+#[derive(Deserialize)]
+struct SsoSettings {
+    path: String,
+    admin_groups: Vec<String>,
+}
 
 pub async fn add(api: Api, request: TeamRequest) -> Result<TeamResult, TaskError> {
     write(&api, request, Expectation::New).boxed().await
@@ -91,7 +98,7 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
     let requested_path = request.sso_path.as_deref().map(input::auth_path).transpose()?;
     if requested_path.is_some() && sso_groups.is_empty() {
         return Err(TaskError::invalid(
-            "the path of an OIDC auth method needs a group of that method (--sso-group)",
+            "the path of an auth method needs a group of that method (--sso-group)",
         ));
     }
     members::validate(&request.users)?;
@@ -101,7 +108,10 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
     let old_settings: TeamSettings = plan.settings().unwrap_or_default();
     let (access, kv_mounts) =
         access::resolve(api, &mut plan, &requested_access, &old_settings.access).await?;
-    let sso = sso_settings(api).await?;
+    let mut sso = Vec::new();
+    for setup in [SetupName::sso(), SetupName::ldap()] {
+        sso.extend(sso_settings(api, &setup).await?);
+    }
     let mut settings = TeamSettings {
         access,
         sso_groups,
@@ -112,7 +122,7 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
     if settings.sso_groups.is_empty() {
         settings.sso_path = None;
     } else {
-        let mount = sso_mount(api, &mut plan, &settings, sso.as_ref()).await?;
+        let mount = sso_mount(api, &mut plan, &settings, sso.first()).await?;
         group_ids = provider_groups::find_or_create(api, &mut plan, &mount, &settings.sso_groups).await?;
         settings.sso_path = Some(mount.path);
     }
@@ -137,15 +147,15 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
     report
         .warnings
         .extend(overlaps::with_other_teams(api, &team).boxed().await);
-    if sso.is_some_and(|sso| !sso.admin_groups.is_empty()) {
+    if sso.iter().any(|sso| !sso.admin_groups.is_empty()) {
         report.warnings.extend(overlaps::with_administrators(&team));
     }
     Ok(TeamResult { report, team })
 }
 
 /// `None` if single sign-on is not set up, or the caller cannot read it.
-async fn sso_settings(api: &Api) -> Result<Option<SsoSettings>, TaskError> {
-    match status::settings(api, &SetupName::sso()).await {
+async fn sso_settings(api: &Api, setup: &SetupName) -> Result<Option<SsoSettings>, TaskError> {
+    match status::settings(api, setup).await {
         Ok((sso, _)) => Ok(Some(sso)),
         Err(error)
             if matches!(
@@ -159,7 +169,8 @@ async fn sso_settings(api: &Api) -> Result<Option<SsoSettings>, TaskError> {
     }
 }
 
-/// The auth method that reports the team's groups: the named one, that of single sign-on, or the only OIDC method.
+/// The auth method that reports the team's groups: the named one, that of single sign-on, or the only one. OIDC comes
+/// before LDAP and GitHub.
 async fn sso_mount(
     api: &Api,
     plan: &mut Plan,
@@ -168,14 +179,21 @@ async fn sso_mount(
 ) -> Result<AuthMount, TaskError> {
     let mounts = AuthMounts::read(api, &mut plan.permissions).await?;
     let path = settings.sso_path.as_ref().or(sso.map(|sso| &sso.path));
-    let reason = match (path, &mounts.of_kind("oidc")[..]) {
-        (Some(path), _) => match mounts.get(path).filter(|mount| mount.takes_jwts()) {
+    let mut candidates = mounts.of_kind("oidc");
+    if candidates.is_empty() {
+        candidates = [mounts.of_kind("ldap"), mounts.of_kind("github")].concat();
+    }
+    let reason = match (path, &candidates[..]) {
+        (Some(path), _) => match mounts.get(path).filter(|mount| mount.reports_groups()) {
             Some(mount) => return Ok(mount.clone()),
-            None => format!("there is no OIDC auth method at auth/{path}/; name one with --sso-path"),
+            None => format!("there is no OIDC auth method at auth/{path}/, nor one for LDAP or GitHub; name one with --sso-path"),
         },
         (None, [mount]) => return Ok(mount.clone()),
         (None, []) => "a provider's group needs single sign-on; run `conclave sso setup` first".to_owned(),
-        (None, _) => "there are several OIDC auth methods; name one with --sso-path".to_owned(),
+        (None, [mount, ..]) => {
+            let kind = if mount.takes_jwts() { "OIDC" } else { "LDAP or GitHub" };
+            format!("there are several {kind} auth methods; name one with --sso-path")
+        }
     };
     plan.reject(TaskError::invalid(reason));
     if plan.permissions.has_denial() {

@@ -1,5 +1,10 @@
 //! `conclave auth`: lists, enables, changes and removes auth methods.
 
+mod lockout;
+mod mappings;
+
+pub(crate) use lockout::LockoutConfig;
+
 use crate::{
     CommandFuture,
     mount_table::{MountEntry, MountPath},
@@ -19,6 +24,8 @@ use conclave_cli_io::{
     output::{Format, table},
 };
 use futures::FutureExt;
+use lockout::LockoutOptions;
+use mappings::MappingName;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -42,7 +49,7 @@ enum Action {
     ///
     /// A token needs `update` and `sudo` on sys/auth/PATH.
     Enable {
-        /// approle, cert, jwt, kubernetes, oidc or userpass
+        /// approle, aws, cert, github, jwt, kubernetes, ldap, oidc or userpass
         #[arg(value_name = "TYPE")]
         kind: String,
         /// Its path below auth/. Default: the type
@@ -66,6 +73,25 @@ enum Action {
         #[command(flatten)]
         target: AuthPath,
     },
+    /// Set the policies that an LDAP or GitHub method gives to a group, team or user
+    ///
+    /// They replace the mapping's earlier policies, and apply from the next login. A token needs `read`, `create` and `update` on
+    /// the mapping, such as auth/PATH/groups/NAME or auth/PATH/map/teams/SLUG.
+    Map {
+        /// A policy. Can be repeated
+        #[arg(long = "policy", value_name = "NAME", required = true)]
+        policies: Vec<String>,
+        #[command(flatten)]
+        name: MappingName,
+    },
+    /// Remove the mapping of a group, team or user
+    ///
+    /// A token needs `delete` on the mapping.
+    Unmap(MappingName),
+    /// List the mappings of an LDAP or GitHub method, with their policies
+    ///
+    /// A token needs `list` and `read` on them.
+    Mappings(AuthPath),
     /// Remove an auth method, and revoke the tokens that it issued
     ///
     /// For seven days, `conclave mount restore` restores its configuration, roles and users, but no token or secret ID. A
@@ -102,6 +128,8 @@ struct AuthSettings {
     /// Whether the console's login page offers the method, which shows it to callers without a token
     #[arg(long, value_name = "BOOL")]
     listed: Option<bool>,
+    #[command(flatten)]
+    lockout: LockoutOptions,
 }
 
 impl Auth {
@@ -122,6 +150,8 @@ impl Action {
         match self {
             Self::List(scope) | Self::Enable { scope, .. } => scope,
             Self::Show(target) | Self::Tune { target, .. } | Self::Remove { target, .. } => &target.scope,
+            Self::Mappings(target) => &target.scope,
+            Self::Map { name, .. } | Self::Unmap(name) => &name.target.scope,
         }
     }
 
@@ -138,6 +168,9 @@ impl Action {
             Self::Tune { settings, target } => {
                 tune(session, &MountPath::auth(&target.path)?, settings, format).await
             }
+            Self::Map { policies, name } => name.map(session, policies, format).await,
+            Self::Unmap(name) => name.unmap(session, format).await,
+            Self::Mappings(target) => mappings::list(session, &MountPath::auth(&target.path)?, format).await,
             Self::Remove { confirmation, target } => {
                 remove(session, &MountPath::auth(&target.path)?, confirmation, format).await
             }
@@ -159,9 +192,10 @@ impl AuthSettings {
             ("max_lease_ttl", self.max_ttl.map(|seconds| format!("{seconds}s"))),
             ("listing_visibility", visibility.map(str::to_owned)),
         ];
-        let settings = settings.into_iter();
+        let settings = settings.into_iter().map(|(name, text)| (name, text.map(Value::from)));
         settings
-            .filter_map(|(name, value)| Some((name.to_owned(), value?.into())))
+            .chain([("user_lockout_config", self.lockout.to_field())])
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)))
             .collect()
     }
 }
@@ -199,7 +233,8 @@ async fn enable(
     session.send(VaultRequest::write(&path.route(), &body)).await?;
     format.print(&json!({"path": path.to_string(), "type": kind}), || {
         let next_path = match kind {
-            "jwt" | "oidc" | "kubernetes" => format!("{path}config"),
+            "jwt" | "oidc" | "kubernetes" | "ldap" | "github" => format!("{path}config"),
+            "aws" => format!("{path}config/client"),
             _ => format!("{path}{}/NAME", role_directory(kind).0),
         };
         format!(
@@ -221,7 +256,7 @@ async fn show(session: &VaultSession, path: &MountPath, format: Format) -> Resul
             duration(seconds)
         }
     };
-    let rows = [
+    let mut rows = vec![
         ("Path", path.to_string()),
         ("Type", entry.kind.clone()),
         ("Accessor", entry.accessor.clone()),
@@ -230,16 +265,19 @@ async fn show(session: &VaultSession, path: &MountPath, format: Format) -> Resul
         ("Max TTL", ttl(entry.config.max_lease_ttl)),
         ("Listed", entry.is_listed().to_string()),
         (
-            if entry.kind == "userpass" {
-                "Users"
-            } else {
-                "Roles"
+            match entry.kind.as_str() {
+                "userpass" => "Users",
+                "ldap" => "Mapped groups",
+                "github" => "Mapped teams",
+                _ => "Roles",
             },
             roles
                 .as_deref()
                 .map_or_else(|| "unknown: you may not list them".to_owned(), list_or_none),
         ),
     ];
+    let lockout = entry.config.user_lockout_config.as_ref();
+    rows.extend(lockout.map(|lockout| ("Lockout", lockout.describe())));
     format.print(
         &json!({"path": path.to_string(), "mount": entry, "roles": roles}),
         || details(&rows),
@@ -258,7 +296,7 @@ async fn tune(
     }
     if body.is_empty() {
         return Err(CliError::Usage(
-            "give --description, --default-ttl, --max-ttl or --listed".to_owned(),
+            "give --description, --default-ttl, --max-ttl or --listed, or a --lockout option".to_owned(),
         ));
     }
     path.find(session).await?;
@@ -337,6 +375,8 @@ async fn find_roles(
 fn role_directory(kind: &str) -> (&'static str, &'static str) {
     match kind {
         "userpass" => ("users", "user"),
+        "ldap" => ("groups", "group mapping"),
+        "github" => ("map/teams", "team mapping"),
         "cert" => ("certs", "role"),
         "token" | "ns_token" => ("roles", "role"),
         _ => ("role", "role"),

@@ -1,5 +1,7 @@
 //! `conclave sso`.
 
+mod ldap;
+
 use crate::{
     input_files::{read_ca, read_secret},
     report::{print_removal, print_result, properties, query, run_task, status_text},
@@ -20,12 +22,14 @@ use conclave_proto::tasks::{
     sso::{self, SsoRemoveRequest, SsoRequest, SsoResult, SsoSettings, SsoTestRequest, SsoTestResult},
 };
 use futures::{FutureExt, future::LocalBoxFuture};
+use ldap::LdapCommand;
+use serde::de::DeserializeOwned;
 use std::{
     io::{self, IsTerminal},
     path::PathBuf,
 };
 
-/// Set up single sign-on with an OpenID Connect provider
+/// Set up single sign-on with an OpenID Connect provider or an LDAP directory
 #[derive(Args, Debug)]
 pub struct Sso {
     #[command(subcommand)]
@@ -64,6 +68,9 @@ enum SsoCommand {
         #[command(flatten)]
         scope: NamespaceArgs,
     },
+    /// Set up, test, show or remove logins with an LDAP directory, such as Active Directory
+    #[command(subcommand)]
+    Ldap(LdapCommand),
 }
 
 #[derive(Args, Debug)]
@@ -122,6 +129,7 @@ impl Sso {
         async move {
             let scope = match &self.command {
                 SsoCommand::Setup(setup) => &setup.target,
+                SsoCommand::Ldap(command) => command.scope(),
                 SsoCommand::Test { scope, .. }
                 | SsoCommand::Show { scope }
                 | SsoCommand::Remove { scope, .. } => scope,
@@ -139,9 +147,10 @@ impl SsoCommand {
     async fn run(&self, session: &VaultSession, format: Format) -> Result<(), CliError> {
         match self {
             Self::Setup(setup) => setup.run(session, format).await,
+            Self::Ldap(command) => command.run(session, format).await,
             Self::Test { path, login, scope } => {
                 // This also fails before the login if the caller's own credential is not usable.
-                let stored_path = find(session).await?.map(|sso| sso.settings.path);
+                let stored_path = find::<sso::Sso>(session, "sso/show").await?.map(|sso| sso.settings.path);
                 let path = path.as_deref().or(stored_path.as_deref()).unwrap_or("oidc");
                 test(session, login, scope, path, format).await
             }
@@ -173,7 +182,7 @@ impl SsoCommand {
 
 impl Setup {
     async fn run(&self, session: &VaultSession, format: Format) -> Result<(), CliError> {
-        let request = self.request(session, find(session).await?)?;
+        let request = self.request(session, find(session, "sso/show").await?)?;
         let result: SsoResult = run_task(session, "sso/setup", &request).await?;
         let mut paragraphs = vec![describe(&result.sso.settings), redirect_uris(&result.sso)];
         if !self.dry_run {
@@ -264,8 +273,8 @@ impl Setup {
 }
 
 /// The setup. `None` also if the node cannot show it, because the task then explains that in full.
-async fn find(session: &VaultSession) -> Result<Option<sso::Sso>, CliError> {
-    match query(session, "sso/show", &EmptyRequest {}).await {
+async fn find<T: DeserializeOwned>(session: &VaultSession, route: &str) -> Result<Option<T>, CliError> {
+    match query(session, route, &EmptyRequest {}).await {
         Ok(sso) => Ok(Some(sso)),
         Err(CliError::Client(ClientError::NotFound(_))) => Ok(None),
         Err(CliError::Client(ClientError::Denied(reason))) if reason.contains("sys/policies/acl/") => {
@@ -283,6 +292,11 @@ async fn test(
     format: Format,
 ) -> Result<(), CliError> {
     let token = SecretText(login.log_in(&scope.connection, session.namespace(), path).await?);
+    print_test_login(session, token, "(not sent)", format).await
+}
+
+/// Has a node describe and revoke the token. `no_groups` stands for groups that are not known.
+async fn print_test_login(session: &VaultSession, token: SecretText, no_groups: &str, format: Format) -> Result<(), CliError> {
     let result: SsoTestResult = run_task(session, "sso/test", &SsoTestRequest { token }).await?;
     for warning in &result.warnings {
         format.warn(warning);
@@ -304,7 +318,7 @@ async fn test(
                 result
                     .groups
                     .as_deref()
-                    .map_or_else(|| vec!["(not sent)".to_owned()], or_none),
+                    .map_or_else(|| vec![no_groups.to_owned()], or_none),
             ),
             ("Teams", or_none(&result.teams)),
             ("Policies", or_none(&result.policies)),

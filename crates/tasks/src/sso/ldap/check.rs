@@ -1,0 +1,77 @@
+//! Asks an LDAP auth method about its directory and its users.
+
+use crate::{Api, TaskError, api::strings};
+use serde::Deserialize;
+use serde_json::json;
+
+const ALIASES_PATH: &str = "identity/entity-alias/id/";
+const ALIASES_MAX: usize = 5_000;
+
+/// The response of the method's `check` route.
+#[derive(Deserialize)]
+pub(crate) struct DirectoryCheck {
+    pub(crate) servers: Vec<ServerCheck>,
+    pub(crate) user: Option<UserCheck>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ServerCheck {
+    url: String,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct UserCheck {
+    /// `found`, `not_found`, or why neither is known.
+    pub(crate) status: String,
+    pub(crate) error: Option<String>,
+    pub(crate) dn: Option<String>,
+    /// `None` if they are unknown.
+    pub(crate) groups: Option<Vec<String>>,
+}
+
+impl DirectoryCheck {
+    /// Each server that failed, with the cause.
+    pub(crate) fn failures(&self) -> Vec<String> {
+        let describe = |server: &ServerCheck| Some(format!("{}: {}", server.url, server.error.as_ref()?));
+        self.servers.iter().filter_map(describe).collect()
+    }
+}
+
+/// `mount` is a path such as `auth/ldap/`.
+pub(crate) async fn run(api: &Api, mount: &str, username: Option<&str>) -> Result<DirectoryCheck, TaskError> {
+    #[derive(Deserialize)]
+    struct Response {
+        data: DirectoryCheck,
+    }
+    let request = username.map_or_else(|| json!({}), |name| json!({ "username": name }));
+    let reply = api.write(&format!("{mount}check"), &request).await?;
+    Ok(reply.parse::<Response>()?.data)
+}
+
+/// The directory's entry for a name, or `None` if it has none. Fails if that is unknown.
+pub(crate) async fn find_user(api: &Api, mount: &str, name: &str) -> Result<Option<UserCheck>, TaskError> {
+    let check = run(api, mount, Some(name)).await?;
+    let failure = check.failures().pop();
+    match check.user {
+        Some(user) if user.status == "found" => Ok(Some(user)),
+        Some(user) if user.status == "not_found" => Ok(None),
+        user => {
+            let reason = user.and_then(|user| user.error).or(failure);
+            let reason = reason.unwrap_or_else(|| "the directory does not show one entry for this name".to_owned());
+            Err(TaskError::invalid(reason))
+        }
+    }
+}
+
+/// False only if it is certain that no entity has an alias at this auth method.
+pub(super) async fn may_have_users(api: &Api, accessor: &str) -> Result<bool, TaskError> {
+    let limit = ALIASES_MAX.to_string();
+    let page = match api.query(ALIASES_PATH, &[("list", "true"), ("limit", &limit)]).await {
+        Err(error) if error.is_denied() => return Ok(true),
+        page => page?.unwrap_or_default(),
+    };
+    let ids = strings(&page["keys"]);
+    let is_of_mount = |id: &String| page["key_info"][id]["mount_accessor"] == accessor;
+    Ok(ids.len() >= ALIASES_MAX || ids.iter().any(is_of_mount))
+}

@@ -1,0 +1,182 @@
+//! Single sign-on with LDAP: an LDAP auth method, and a policy for the directory's groups of administrators.
+
+pub(crate) mod check;
+mod settings;
+
+use super::{administrator_rules, keep_caller_an_administrator, lockout};
+use crate::{
+    Api, TaskError,
+    setup::{
+        SetupName,
+        auth_mounts::{AuthMount, AuthMounts},
+        objects::{ExistingObject, OwnedObject},
+        plan::{Expectation, Plan, Wanted},
+        provider_groups, status,
+    },
+    teams::overlaps,
+};
+use conclave_proto::tasks::{
+    EmptyRequest, Step, StepOutcome, TaskReport,
+    sso::{Directory, DirectoryRequest, DirectoryResult, DirectorySettings, SsoRemoveRequest},
+};
+use futures::FutureExt;
+use serde_json::json;
+
+/// The description of the auth method. It marks the method as created by this task.
+const DESCRIPTION: &str = "Company directory (conclave sso ldap)";
+
+pub async fn set_up(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
+    write(&api, request).boxed().await
+}
+
+pub async fn show(api: Api, _: EmptyRequest) -> Result<Directory, TaskError> {
+    let (settings, status, _) = status::show(&api, &SetupName::ldap()).await?;
+    Ok(Directory { settings, status })
+}
+
+pub async fn remove(api: Api, request: SsoRemoveRequest) -> Result<TaskReport, TaskError> {
+    let mut plan = Plan::begin(&api, SetupName::ldap(), request.dry_run).await?;
+    let mut auth_path = None;
+    if let Some(settings) = plan.settings::<DirectorySettings>() {
+        keep_caller_an_administrator(&api, &mut plan, &[]).await?;
+        let mounts = AuthMounts::read(&api, &mut plan.permissions).await?;
+        if let Some(mount) = mounts.get(&settings.path) {
+            if api.facts().auth_accessor.as_ref() == Some(&mount.accessor) {
+                plan.reject(lockout());
+            }
+            if is_removable(&api, &mut plan, mount).await? {
+                auth_path = Some(mount.path.clone());
+            } else {
+                plan.warn(format!(
+                    "auth/{0}/ stays, because this task did not enable it, or it has mappings or an edited configuration. \
+                     People can still log in there; `conclave auth remove {0}` ends that, and revokes their tokens",
+                    mount.path
+                ));
+            }
+        }
+    }
+    plan.remove(&api, auth_path).boxed().await
+}
+
+async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
+    let settings = settings::from_request(&request)?;
+    let mut plan = Plan::begin(api, SetupName::ldap(), request.dry_run).await?;
+    plan.require_revision(request.revision.as_deref());
+    let old: Option<DirectorySettings> = plan.settings();
+    let mounts = AuthMounts::read(api, &mut plan.permissions).await?;
+    if let Some(old) = &old {
+        check_same_path(&mut plan, old, &settings);
+        if !request.same_users && !settings::has_same_users(old, &settings) {
+            reject_if_used(api, &mut plan, mounts.get(&old.path)).await?;
+        }
+    }
+    let enable =
+        json!({ "type": "ldap", "description": DESCRIPTION, "config": { "listing_visibility": "unauth" } });
+    let mount = mounts.use_or_enable(&mut plan, &settings.path, enable, "--path");
+    let group_ids = provider_groups::find_or_create(api, &mut plan, &mount, &settings.admin_groups).await?;
+    keep_caller_an_administrator(api, &mut plan, &group_ids).await?;
+    let mut objects = vec![settings::config(&settings, &mount, request.bind_password)?];
+    if !group_ids.is_empty() {
+        objects.push(OwnedObject::group(&plan.setup, &[], &group_ids));
+    }
+    if !mount.is_listed {
+        plan.warn(format!(
+            "the console's login page offers this method by itself only after `conclave auth tune {} --listed true`",
+            mount.path
+        ));
+    }
+    let wanted = Wanted {
+        rules: administrator_rules(&settings.admin_groups, api.namespace().is_empty()),
+        settings,
+        objects,
+    };
+    let applied = plan.apply(api, Expectation::Either, wanted).await?;
+    let (mut report, settings, status) = (applied.report, applied.settings, applied.status);
+    check_directory(api, &mount, &mut report).await?;
+    if !settings.admin_groups.is_empty() && old.is_none_or(|old| old.admin_groups != settings.admin_groups) {
+        let warnings = overlaps::with_all_teams(api).boxed().await;
+        report.warnings.extend(warnings);
+    }
+    Ok(DirectoryResult {
+        report,
+        directory: Directory { settings, status },
+    })
+}
+
+/// Has a node try the stored configuration. Only a new one must work, because a directory that is down must not keep anyone
+/// from changing the administrators.
+async fn check_directory(api: &Api, mount: &AuthMount, report: &mut TaskReport) -> Result<(), TaskError> {
+    let is_change = |step: &Step| {
+        step.path == mount.config_path() && step.outcome != StepOutcome::Unchanged
+    };
+    let is_new = report.steps.iter().any(is_change);
+    if is_new && report.dry_run {
+        let warning = "the directory was not contacted, because a node can try only a stored configuration";
+        report.warnings.push(warning.to_owned());
+        return Ok(());
+    }
+    let result = match check::run(api, &format!("auth/{}/", mount.path), None).await {
+        Ok(result) => result,
+        Err(error) => {
+            let warning = format!("whether the directory works is unknown: {}", error.message);
+            report.warnings.push(warning);
+            return Ok(());
+        }
+    };
+    let failures = result.failures();
+    if is_new && failures.len() == result.servers.len() {
+        let message = format!(
+            "the settings are stored, but nobody can log in until they are corrected: {}",
+            failures.join("; ")
+        );
+        return Err(TaskError::invalid(message).after(&report.steps));
+    }
+    let warnings = failures.iter().map(|failure| format!("logins fail at {failure}"));
+    report.warnings.extend(warnings);
+    Ok(())
+}
+
+fn check_same_path(plan: &mut Plan, old: &DirectorySettings, new: &DirectorySettings) {
+    if old.path != new.path {
+        plan.reject(TaskError::conflict(match plan.was_moved {
+            true => format!("the auth method was moved to auth/{0}/; pass --path {0}", old.path),
+            false => format!(
+                "LDAP is set up at auth/{}/; run `conclave sso ldap remove` before you choose another path",
+                old.path
+            ),
+        }));
+    }
+}
+
+/// Rejects settings under which a name may mean another person. Before the first login, they only correct a mistake.
+async fn reject_if_used(api: &Api, plan: &mut Plan, mount: Option<&AuthMount>) -> Result<(), TaskError> {
+    let Some(mount) = mount else {
+        return Ok(());
+    };
+    if check::may_have_users(api, &mount.accessor).await? {
+        plan.reject(TaskError::conflict(
+            "people are identified by their name in the directory. With other servers, another user DN or another attribute, \
+             the same name may be another person, who would get the first one's access. Run `conclave sso ldap remove` first, \
+             or pass --same-users if each name keeps its meaning",
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the auth method holds nothing but what this task wrote.
+async fn is_removable(api: &Api, plan: &mut Plan, mount: &AuthMount) -> Result<bool, TaskError> {
+    if mount.description != DESCRIPTION {
+        return Ok(false);
+    }
+    for kind in ["users", "groups"] {
+        let path = format!("auth/{}/{kind}/", mount.path);
+        let mappings = api.list(&path).await;
+        if !plan.permissions.tolerate(&path, "list", mappings)?.is_empty() {
+            return Ok(false);
+        }
+    }
+    let path = mount.config_path();
+    let config = ExistingObject::read(api, &path, plan.record()).await;
+    let config = plan.permissions.tolerate(&path, "read", config)?;
+    Ok(config.is_none_or(|config| config.known_digest.is_some()))
+}
