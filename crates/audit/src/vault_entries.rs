@@ -254,10 +254,10 @@ fn caller_auth<'e>(
 fn login_metadata(identity: &AuditIdentity) -> BTreeMap<&'static str, &str> {
     let (user, role) = (identity.user.as_deref(), identity.role.as_deref());
     let pairs = match identity.method.as_deref() {
-        Some("userpass") => vec![("username", user)],
+        Some("userpass" | "ldap" | "github") => vec![("username", user)],
         Some("approle") => vec![("role_name", role)],
         Some("cert") => vec![("cert_name", role), ("common_name", user)],
-        Some("jwt" | "oidc") => vec![("role", role)],
+        Some("jwt" | "oidc" | "aws") => vec![("role", role)],
         Some("kubernetes") => {
             let (namespace, name) = user.and_then(|user| user.split_once('/')).unzip();
             vec![

@@ -37,12 +37,20 @@ impl LockoutOptions {
     pub(super) fn to_field(&self) -> Option<Value> {
         let seconds = |option: Option<u64>| option.map(|seconds| format!("{seconds}s").into());
         let members: [(&str, Option<Value>); 4] = [
-            ("lockout_threshold", self.lockout_threshold.map(|count| count.to_string().into())),
+            (
+                "lockout_threshold",
+                self.lockout_threshold.map(|count| count.to_string().into()),
+            ),
             ("lockout_duration", seconds(self.lockout_duration)),
-            ("lockout_counter_reset_duration", seconds(self.lockout_counter_reset)),
+            (
+                "lockout_counter_reset_duration",
+                seconds(self.lockout_counter_reset),
+            ),
             ("lockout_disable", self.lockout.map(|is_on| (!is_on).into())),
         ];
-        let members = members.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        let members = members
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)));
         let members: Map<String, Value> = members.collect();
         (!members.is_empty()).then(|| members.into())
     }
@@ -57,7 +65,10 @@ impl LockoutConfig {
         let time = |seconds: u64| or_default(seconds, duration(seconds));
         format!(
             "threshold {}, duration {}, counter reset {}",
-            or_default(self.user_lockout_threshold, self.user_lockout_threshold.to_string()),
+            or_default(
+                self.user_lockout_threshold,
+                self.user_lockout_threshold.to_string()
+            ),
             time(self.user_lockout_duration),
             time(self.user_lockout_counter_reset_duration)
         )

@@ -62,7 +62,11 @@ impl Method {
         let Some(entry) = path.find(session).await? else {
             let text = path.to_string();
             let by_path = Self::of_type(text.trim_start_matches("auth/").trim_end_matches('/'));
-            let denied = || ClientError::Denied(format!("the token may not read sys/auth, so the type of {path} is unknown"));
+            let denied = || {
+                ClientError::Denied(format!(
+                    "the token may not read sys/auth, so the type of {path} is unknown"
+                ))
+            };
             return Ok(assumed.or(by_path).ok_or_else(denied)?);
         };
         Self::of_type(&entry.kind).ok_or_else(|| {
@@ -95,8 +99,16 @@ impl Mapping {
 
 impl MappingName {
     /// Replaces the mapping's policies.
-    pub(super) async fn map(&self, session: &VaultSession, policies: &[String], format: Format) -> Result<(), CliError> {
-        if let Some(policy) = policies.iter().find(|policy| policy.trim().is_empty() || policy.contains(',')) {
+    pub(super) async fn map(
+        &self,
+        session: &VaultSession,
+        policies: &[String],
+        format: Format,
+    ) -> Result<(), CliError> {
+        if let Some(policy) = policies
+            .iter()
+            .find(|policy| policy.trim().is_empty() || policy.contains(','))
+        {
             return Err(CliError::Usage(format!(
                 "{policy:?} is not the name of a policy; repeat --policy for each"
             )));
@@ -116,7 +128,9 @@ impl MappingName {
                 session.warn(&format!("the policy {policy} does not exist yet"));
             }
         }
-        session.send(VaultRequest::write(&path, &body).idempotent()).await?;
+        session
+            .send(VaultRequest::write(&path, &body).idempotent())
+            .await?;
         format.print(&Mapping::from_view(kind, name, &body), || {
             format!(
                 "At their next login, {} gets these policies: {}.",
@@ -132,7 +146,10 @@ impl MappingName {
 
     pub(super) async fn unmap(&self, session: &VaultSession, format: Format) -> Result<(), CliError> {
         let (_, kind, name, path) = self.locate(session).await?;
-        let is_known = match session.look_up::<Option<Value>>(VaultRequest::read(&path)).await? {
+        let is_known = match session
+            .look_up::<Option<Value>>(VaultRequest::read(&path))
+            .await?
+        {
             Lookup::Found(Some(_)) => true,
             Lookup::Denied => false,
             _ => return Err(ClientError::NotFound(format!("there is no mapping at {path}")).into()),

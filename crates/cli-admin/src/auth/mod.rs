@@ -192,7 +192,9 @@ impl AuthSettings {
             ("max_lease_ttl", self.max_ttl.map(|seconds| format!("{seconds}s"))),
             ("listing_visibility", visibility.map(str::to_owned)),
         ];
-        let settings = settings.into_iter().map(|(name, text)| (name, text.map(Value::from)));
+        let settings = settings
+            .into_iter()
+            .map(|(name, text)| (name, text.map(Value::from)));
         settings
             .chain([("user_lockout_config", self.lockout.to_field())])
             .filter_map(|(name, value)| Some((name.to_owned(), value?)))

@@ -227,7 +227,8 @@ impl Context {
         let has_new_address = !self.has_addresses(addresses);
         self.addresses = normalize_addresses(addresses)?;
         self.denies_anonymous &= !has_new_address;
-        self.login.take_if(|login| has_new_address && login.signs_implicitly());
+        self.login
+            .take_if(|login| has_new_address && login.signs_implicitly());
         Ok(self.token.take_if(|_| has_new_address))
     }
 }

@@ -72,6 +72,20 @@ impl AuthMount {
     pub(crate) async fn log_in(&self, route: &str, body: &impl Serialize) -> Result<IssuedToken, CliError> {
         IssuedToken::from_response(&self.post(route, body).await?)
     }
+
+    /// Posts a login that the node checks with a directory, GitHub or AWS. One node gets the whole timeout: otherwise a slow
+    /// provider would look like a slow node, and a directory would count a wrong password once for each.
+    pub(crate) async fn log_in_at_provider(
+        &self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<IssuedToken, CliError> {
+        let response = self
+            .client
+            .post_once(&format!("{}/{route}", self.prefix), body)
+            .await;
+        IssuedToken::from_response(&response.map_err(ClientError::of_reading)?)
+    }
 }
 
 impl IssuedToken {

@@ -154,7 +154,12 @@ impl LoginOptions {
         }
     }
 
-    pub(super) fn with_aws(self, server_id: Option<String>, region: Option<String>, profile: Option<String>) -> Self {
+    pub(super) fn with_aws(
+        self,
+        server_id: Option<String>,
+        region: Option<String>,
+        profile: Option<String>,
+    ) -> Self {
         Self {
             aws_server_id: server_id,
             aws_region: region,
@@ -273,7 +278,9 @@ impl LoginOptions {
             }
             Method::Github => {
                 let text = read_secret(input.file.as_deref(), "GitHub token")?;
-                return self.log_in_with_github(mount, single_word(&text, "GitHub token")?).await;
+                return self
+                    .log_in_with_github(mount, single_word(&text, "GitHub token")?)
+                    .await;
             }
             Method::Aws => return self.log_in_with_aws(mount, timeout).await,
             Method::Approle => {
@@ -334,16 +341,30 @@ impl LoginOptions {
                 "the password is empty; nothing was sent".into(),
             ));
         }
-        let result = mount.log_in(&route, &fields([("password", password)])).await;
+        let body = fields([("password", password)]);
+        let result = match self.method() {
+            Method::Ldap => mount.log_in_at_provider(&route, &body).await,
+            _ => mount.log_in(&route, &body).await,
+        };
         result.map_err(|error| self.explain(error))
     }
 
-    pub(super) async fn log_in_with_github(&self, mount: &AuthMount, token: &str) -> Result<IssuedToken, CliError> {
-        let result = mount.log_in("login", &fields([("token", token)])).await;
+    pub(super) async fn log_in_with_github(
+        &self,
+        mount: &AuthMount,
+        token: &str,
+    ) -> Result<IssuedToken, CliError> {
+        let result = mount
+            .log_in_at_provider("login", &fields([("token", token)]))
+            .await;
         result.map_err(|error| self.explain(error))
     }
 
-    pub(super) async fn log_in_with_aws(&self, mount: &AuthMount, timeout: Duration) -> Result<IssuedToken, CliError> {
+    pub(super) async fn log_in_with_aws(
+        &self,
+        mount: &AuthMount,
+        timeout: Duration,
+    ) -> Result<IssuedToken, CliError> {
         let result = self.aws().log_in(mount, timeout).await;
         result.map_err(|error| self.explain(error))
     }
@@ -484,7 +505,10 @@ fn prompt_username(method: Method) -> Result<String, CliError> {
         io::stdin().read_line(&mut line)?;
     }
     match line.trim() {
-        "" => Err(CliError::Usage(format!("--method {} needs --username", method.name()))),
+        "" => Err(CliError::Usage(format!(
+            "--method {} needs --username",
+            method.name()
+        ))),
         name => Ok(name.to_owned()),
     }
 }

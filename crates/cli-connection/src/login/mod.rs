@@ -24,6 +24,7 @@ mod test_login;
 mod whoami;
 
 pub use automatic::{AutomaticLogin, AutomaticLoginArgs, TemporaryToken};
+pub use aws::sign_aws_login;
 pub use logout::Logout;
 pub(crate) use method::LoginOptions;
 pub use method::without_line_ending;

@@ -1,6 +1,10 @@
 //! What `conclave sso` and `conclave app` use of a login: the browser flow, the password prompt, and the reader of credentials.
 
-use super::{api::AuthMount, method::{LoginOptions, Method, read_secret}, oidc::BrowserOptions};
+use super::{
+    api::AuthMount,
+    method::{LoginOptions, Method, read_secret},
+    oidc::BrowserOptions,
+};
 use crate::{CliError, connection::Connection};
 use clap::Args;
 use futures::{FutureExt, future::LocalBoxFuture};
@@ -63,7 +67,10 @@ impl DirectoryTestLogin {
             let options = LoginOptions::new(Method::Ldap, Some(path.to_owned()), None);
             let mut options = options.with_username(self.username.clone());
             let mount = AuthMount::new(&connection.anonymous_client()?, namespace, options.mount_path())?;
-            Ok(options.log_in_with_password(&mount, self.file.as_deref()).await?.token)
+            Ok(options
+                .log_in_with_password(&mount, self.file.as_deref())
+                .await?
+                .token)
         }
         .boxed_local()
     }

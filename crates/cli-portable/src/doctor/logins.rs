@@ -12,7 +12,7 @@ use crate::{
     output::Format,
 };
 use conclave_cli_connection::vault::{NamespaceArgs, VaultRequest, VaultSession};
-use conclave_client::{Client, ClientError, views::MountDescription};
+use conclave_client::{Client, ClientError, KeyedClient, views::MountDescription};
 use futures::{StreamExt, stream};
 use reqwest::Url;
 use serde_json::{Value, json};
@@ -24,28 +24,44 @@ const CONCURRENT_CHECKS: usize = 8;
 /// A rotation may wait this long for the next round of its job, or for an election.
 const ROTATION_GRACE_MS: i64 = 10 * 60 * 1_000;
 
-pub(super) async fn check(facts: &ClusterFacts, connection: &Connection, format: Format, report: &mut Report) {
+pub(super) async fn check(
+    facts: &ClusterFacts,
+    connection: &Connection,
+    format: Format,
+    report: &mut Report,
+) {
     let Some((client, mut mounts)) = list_mounts(facts, report).await else {
         return;
     };
-    // Identity keys count as keys of an engine, so without any no token is needed.
-    let has_keys = client.engine_key_status().await.is_ok_and(|status| status.keys > 0);
+
     let namespaces: BTreeSet<String> = mounts.iter().map(|mount| mount.namespace.clone()).collect();
-    let namespaces: Vec<String> = namespaces.into_iter().filter(|_| has_keys).collect();
     mounts.retain(|mount| mount.path.starts_with("auth/") && matches!(mount.kind.as_str(), "ldap" | "aws"));
     for (check, total, nouns) in [
         (Check::Logins, mounts.len(), "auth methods"),
         (Check::Identity, namespaces.len(), "namespaces"),
     ] {
         if total > ITEMS_MAX {
-            report.add(Finding::manual(check, format!("only {ITEMS_MAX} of {total} {nouns} were checked")));
+            report.add(Finding::manual(
+                check,
+                format!("only {ITEMS_MAX} of {total} {nouns} were checked"),
+            ));
         }
     }
-    let addresses: Vec<Url> = facts.nodes.iter().flat_map(|node| node.client.addresses().cloned()).collect();
+    let addresses: Vec<Url> = facts
+        .nodes
+        .iter()
+        .flat_map(|node| node.client.addresses().cloned())
+        .collect();
     let examine = async |session: &VaultSession| {
-        let checks = mounts.iter().take(ITEMS_MAX).map(|mount| check_mount(session, mount));
+        let checks = mounts
+            .iter()
+            .take(ITEMS_MAX)
+            .map(|mount| check_mount(session, mount));
         let mut findings: Vec<Finding> = stream::iter(checks).buffered(CONCURRENT_CHECKS).concat().await;
-        let checks = namespaces.iter().take(ITEMS_MAX).map(|path| check_namespace(session, path, &addresses));
+        let checks = namespaces
+            .iter()
+            .take(ITEMS_MAX)
+            .map(|path| check_namespace(session, client, path, &addresses));
         findings.extend(stream::iter(checks).buffered(CONCURRENT_CHECKS).concat().await);
         Ok(findings)
     };
@@ -56,7 +72,10 @@ pub(super) async fn check(facts: &ClusterFacts, connection: &Connection, format:
 }
 
 /// All mounts, and the client of a node that can list them.
-async fn list_mounts<'a>(facts: &'a ClusterFacts, report: &mut Report) -> Option<(&'a Client, Vec<MountDescription>)> {
+async fn list_mounts<'a>(
+    facts: &'a ClusterFacts,
+    report: &mut Report,
+) -> Option<(&'a Client, Vec<MountDescription>)> {
     let mut failure = None;
     for node in facts.unsealed() {
         match node.client.mounts(None).await {
@@ -74,28 +93,43 @@ async fn list_mounts<'a>(facts: &'a ClusterFacts, report: &mut Report) -> Option
 async fn check_mount(session: &VaultSession, mount: &MountDescription) -> Vec<Finding> {
     let name = full_path(&mount.namespace, &mount.path);
     let namespace = Some(mount.namespace.as_str()).filter(|path| !path.is_empty());
-    let read = |route: &str| session.find::<Value>(VaultRequest::read(&format!("{}{route}", mount.path)).in_child_namespace(namespace));
+    let read = |route: &str| {
+        session.find::<Value>(
+            VaultRequest::read(&format!("{}{route}", mount.path)).in_child_namespace(namespace),
+        )
+    };
     let findings = async {
         if mount.kind == "aws" {
-            return Ok(vec![evaluate_aws(&name, &read("config/client").await?.unwrap_or_default())]);
+            return Ok(vec![evaluate_aws(
+                &name,
+                &read("config/client").await?.unwrap_or_default(),
+            )]);
         }
         let request = VaultRequest::write(&format!("{}check", mount.path), &json!({}));
         match session.send_quietly(request.in_child_namespace(namespace)).await {
             Err(CliError::Client(ClientError::Invalid(reason))) => {
                 let advice = "Write its configuration, or remove it with `conclave auth remove`.";
-                Ok(vec![Finding::warn(Check::Logins, format!("{name}: {reason}"), advice)])
+                Ok(vec![Finding::warn(
+                    Check::Logins,
+                    format!("{name}: {reason}"),
+                    advice,
+                )])
             }
             response => Ok(evaluate_ldap(&name, &response?.data()?)),
         }
     };
-    findings.await.unwrap_or_else(|error| vec![unknown(Check::Logins, &name, &error)])
+    findings
+        .await
+        .unwrap_or_else(|error| vec![unknown(Check::Logins, &name, &error)])
 }
 
 fn evaluate_aws(name: &str, config: &Value) -> Finding {
     match config["iam_server_id_header_value"].as_str().unwrap_or_default() {
         "" => Finding::warn(
             Check::Logins,
-            format!("{name} requires no server ID, so it accepts a request that was signed for any other server"),
+            format!(
+                "{name} requires no server ID, so it accepts a request that was signed for any other server"
+            ),
             "Have clients send one with --aws-server-id, and then write it as iam_server_id_header_value to its config/client.",
         ),
         _ => Finding::ok(Check::Logins, format!("{name} requires a server ID")),
@@ -109,16 +143,26 @@ fn evaluate_ldap(name: &str, result: &Value) -> Vec<Finding> {
     for server in servers {
         let url = server["url"].as_str().unwrap_or_default();
         let mut warn = |problem: &str, advice: &str| {
-            findings.push(Finding::warn(Check::Logins, format!("{name}: {url} {problem}"), advice));
+            findings.push(Finding::warn(
+                Check::Logins,
+                format!("{name}: {url} {problem}"),
+                advice,
+            ));
         };
         if server["ok"] != true {
             warn(
-                &format!("does not work: {}", server["error"].as_str().unwrap_or("no reason was given")),
+                &format!(
+                    "does not work: {}",
+                    server["error"].as_str().unwrap_or("no reason was given")
+                ),
                 "Logins and renewals need one working server. Check the directory, the nodes' route to it, and the bind password.",
             );
         }
         if server["encrypted"] != true {
-            warn("gets passwords without TLS", "Use ldaps://, or set starttls=true.");
+            warn(
+                "gets passwords without TLS",
+                "Use ldaps://, or set starttls=true.",
+            );
         } else if server["verified"] != true {
             warn(
                 "is not verified, so anyone on the network can pose as it and collect passwords",
@@ -127,32 +171,79 @@ fn evaluate_ldap(name: &str, result: &Value) -> Vec<Finding> {
         }
     }
     if findings.is_empty() {
-        let message = format!("{name}: {} reachable with verified TLS", count(servers.len(), "server"));
+        let message = format!(
+            "{name}: {} reachable with verified TLS",
+            count(servers.len(), "server")
+        );
         findings.push(Finding::ok(Check::Logins, message));
     }
     findings
 }
 
-async fn check_namespace(session: &VaultSession, namespace: &str, addresses: &[Url]) -> Vec<Finding> {
+/// Whether a role or a client uses a key, or that is unknown. The public key sets tell without a token.
+async fn may_issue_tokens(client: &Client, namespace: &str) -> bool {
+    let client = KeyedClient::of_cluster(client);
+    let Some(client) = client.presenting("x-vault-namespace", namespace) else {
+        return true;
+    };
+    for route in ["", "provider/default/"] {
+        let response = client
+            .get(&format!("/v1/identity/oidc/{route}.well-known/keys"))
+            .await;
+        match response.and_then(|response| response.expect::<Value>()) {
+            Ok(set) if set["keys"].as_array().is_none_or(Vec::is_empty) => {}
+            // An older node has no such route.
+            Err(ClientError::NotFound(_) | ClientError::Denied(_)) => {}
+            _ => return true,
+        }
+    }
+    false
+}
+
+async fn check_namespace(
+    session: &VaultSession,
+    client: &Client,
+    namespace: &str,
+    addresses: &[Url],
+) -> Vec<Finding> {
+    if !may_issue_tokens(client, namespace).await {
+        return Vec::new();
+    }
     let name = full_path(namespace, "identity/oidc/");
     let find = |request: VaultRequest| {
         session.find::<Value>(request.in_child_namespace(Some(namespace).filter(|path| !path.is_empty())))
     };
     let findings = async {
-        let keys = find(VaultRequest::list("identity/oidc/key")).await?.unwrap_or_default();
+        let keys = find(VaultRequest::list("identity/oidc/key"))
+            .await?
+            .unwrap_or_default();
         let Some(mut findings) = evaluate_keys(&name, &keys["key_info"], now_ms()) else {
             return Ok(Vec::new());
         };
-        let config = find(VaultRequest::read("identity/oidc/config")).await?.unwrap_or_default();
-        let providers = find(VaultRequest::list("identity/oidc/provider")).await?.unwrap_or_default();
+        let config = find(VaultRequest::read("identity/oidc/config"))
+            .await?
+            .unwrap_or_default();
+        let providers = find(VaultRequest::list("identity/oidc/provider"))
+            .await?
+            .unwrap_or_default();
         let providers = providers["key_info"].as_object().into_iter().flatten();
         let issuers = providers.map(|(_, provider)| &provider["issuer"]);
-        let issuers = issuers.chain([&config["effective_issuer"]]).filter_map(Value::as_str);
-        let bases: BTreeSet<&str> = issuers.map(|issuer| issuer.split("/v1/").next().unwrap_or(issuer)).collect();
-        findings.extend(bases.into_iter().map(|base| evaluate_issuer(&name, base, addresses)));
+        let issuers = issuers
+            .chain([&config["effective_issuer"]])
+            .filter_map(Value::as_str);
+        let bases: BTreeSet<&str> = issuers
+            .map(|issuer| issuer.split("/v1/").next().unwrap_or(issuer))
+            .collect();
+        findings.extend(
+            bases
+                .into_iter()
+                .map(|base| evaluate_issuer(&name, base, addresses)),
+        );
         Ok(findings)
     };
-    findings.await.unwrap_or_else(|error| vec![unknown(Check::Identity, &name, &error)])
+    findings
+        .await
+        .unwrap_or_else(|error| vec![unknown(Check::Identity, &name, &error)])
 }
 
 /// `None` if no key has been generated.
@@ -185,16 +276,25 @@ fn evaluate_issuer(name: &str, base: &str, addresses: &[Url]) -> Finding {
                   They must then expect the new issuer.";
     let problem = match Url::parse(base) {
         Ok(url) if addresses.iter().any(|address| address.origin() == url.origin()) => {
-            return Finding::ok(Check::Identity, format!("{name}: the issuer {base} reaches this cluster"));
+            return Finding::ok(
+                Check::Identity,
+                format!("{name}: the issuer {base} reaches this cluster"),
+            );
         }
         Ok(url) if is_local(&url) => "works at most on a node's own host",
         Ok(url) if url.scheme() == "https" => {
-            let message = format!("{name}: check that applications reach this cluster at the issuer {base}, and trust its certificate");
+            let message = format!(
+                "{name}: check that applications reach this cluster at the issuer {base}, and trust its certificate"
+            );
             return Finding::manual(Check::Identity, message);
         }
         _ => "is not an https:// URL, which OpenID Connect requires",
     };
-    Finding::warn(Check::Identity, format!("{name}: the issuer {base} {problem}"), advice)
+    Finding::warn(
+        Check::Identity,
+        format!("{name}: the issuer {base} {problem}"),
+        advice,
+    )
 }
 
 fn is_local(url: &Url) -> bool {
@@ -249,7 +349,10 @@ mod tests {
             ("http://secrets.example", "Warning"),
             ("", "Warning"),
         ] {
-            assert!(text([evaluate_issuer("", base, &addresses)]).starts_with(outcome), "{base}");
+            assert!(
+                text([evaluate_issuer("", base, &addresses)]).starts_with(outcome),
+                "{base}"
+            );
         }
     }
 }

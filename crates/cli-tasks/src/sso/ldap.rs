@@ -13,7 +13,9 @@ use conclave_cli_connection::{
 use conclave_cli_io::{CliError, input::Confirmation, output::Format};
 use conclave_proto::tasks::{
     EmptyRequest, SecretText, TaskReport,
-    sso::{Directory, DirectoryPreset, DirectoryRequest, DirectoryResult, DirectorySettings, SsoRemoveRequest},
+    sso::{
+        Directory, DirectoryPreset, DirectoryRequest, DirectoryResult, DirectorySettings, SsoRemoveRequest,
+    },
 };
 use std::{
     io::{self, IsTerminal},
@@ -147,7 +149,9 @@ impl LdapCommand {
             Self::Show { .. } => {
                 let directory: Directory = query(session, SHOW_ROUTE, &EmptyRequest {}).await?;
                 let status = status_text(&directory.status, "sso ldap setup", "sso ldap remove");
-                format.print(&directory, || [describe(&directory.settings), status].join("\n\n"))
+                format.print(&directory, || {
+                    [describe(&directory.settings), status].join("\n\n")
+                })
             }
             Self::Remove {
                 dry_run,
@@ -171,11 +175,15 @@ impl LdapCommand {
 impl LdapSetup {
     /// The options, completed from the existing setup.
     fn request(&self, existing: Option<Directory>) -> Result<DirectoryRequest, CliError> {
-        let revision = existing.as_ref().map(|directory| directory.status.revision.clone());
+        let revision = existing
+            .as_ref()
+            .map(|directory| directory.status.revision.clone());
         let old = existing.map(|directory| directory.settings);
         let old = old.as_ref();
         let missing = || {
-            CliError::Usage("the first setup needs --preset, --url, --bind-dn, --user-dn and --group-dn".into())
+            CliError::Usage(
+                "the first setup needs --preset, --url, --bind-dn, --user-dn and --group-dn".into(),
+            )
         };
         let preset = self.preset.map(|preset| match preset {
             Preset::Openldap => DirectoryPreset::Openldap,
@@ -186,9 +194,13 @@ impl LdapSetup {
         let text = |option: &Option<String>, field: Field| option.clone().or(old.map(field).cloned());
         // A new preset brings its own attribute and filters.
         let preset_text = |option: &Option<String>, field: Field| {
-            option.clone().or(old.filter(|old| old.preset == preset).map(field).cloned())
+            option
+                .clone()
+                .or(old.filter(|old| old.preset == preset).map(field).cloned())
         };
-        let old_ca = old.and_then(|old| old.ca.clone()).filter(|_| !self.no_directory_ca);
+        let old_ca = old
+            .and_then(|old| old.ca.clone())
+            .filter(|_| !self.no_directory_ca);
         Ok(DirectoryRequest {
             preset,
             urls: match old {
@@ -225,7 +237,11 @@ impl LdapSetup {
 }
 
 fn describe(settings: &DirectorySettings) -> String {
-    let ca = if settings.ca.is_some() { "its own" } else { "the nodes' system CAs" };
+    let ca = if settings.ca.is_some() {
+        "its own"
+    } else {
+        "the nodes' system CAs"
+    };
     properties(&[
         ("Preset", vec![state_name(settings.preset)]),
         ("Servers", settings.urls.clone()),

@@ -150,7 +150,9 @@ impl SsoCommand {
             Self::Ldap(command) => command.run(session, format).await,
             Self::Test { path, login, scope } => {
                 // This also fails before the login if the caller's own credential is not usable.
-                let stored_path = find::<sso::Sso>(session, "sso/show").await?.map(|sso| sso.settings.path);
+                let stored_path = find::<sso::Sso>(session, "sso/show")
+                    .await?
+                    .map(|sso| sso.settings.path);
                 let path = path.as_deref().or(stored_path.as_deref()).unwrap_or("oidc");
                 test(session, login, scope, path, format).await
             }
@@ -296,7 +298,12 @@ async fn test(
 }
 
 /// Has a node describe and revoke the token. `no_groups` stands for groups that are not known.
-async fn print_test_login(session: &VaultSession, token: SecretText, no_groups: &str, format: Format) -> Result<(), CliError> {
+async fn print_test_login(
+    session: &VaultSession,
+    token: SecretText,
+    no_groups: &str,
+    format: Format,
+) -> Result<(), CliError> {
     let result: SsoTestResult = run_task(session, "sso/test", &SsoTestRequest { token }).await?;
     for warning in &result.warnings {
         format.warn(warning);

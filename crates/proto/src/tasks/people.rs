@@ -100,7 +100,11 @@ impl Person {
         let claims = [READABLE_NAME_KEY, "email", "username"].map(|key| reported.get(key));
         // An LDAP alias can be a DN.
         let typed_name = reported.get("name").filter(|_| login.method == "ldap");
-        let names: Vec<&String> = claims.into_iter().chain([typed_name, account]).flatten().collect();
+        let names: Vec<&String> = claims
+            .into_iter()
+            .chain([typed_name, account])
+            .flatten()
+            .collect();
         if let Some(name) = names.first().copied().or(login.role.as_ref())
             && self.name.starts_with("entity_")
         {

@@ -9,9 +9,10 @@ use conclave_types::name::StoreName;
 
 pub(super) const NOT_REVEALED: &str = "the key was not revealed";
 /// How the details of the writes start whose material the cluster generated or copied. The caller may know that of any other.
-const GENERATED: [&str; 7] = [
+const GENERATED: [&str; 8] = [
     "key created",
     "key rotated",
+    "next key replaced",
     "root rotation started",
     "root password rotated",
     "database connection retained",

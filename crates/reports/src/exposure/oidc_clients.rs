@@ -22,12 +22,22 @@ pub(super) struct SecretChanges(BTreeMap<String, (u64, bool)>);
 
 /// The path of the client, from the root namespace, if the entry is a sign-in to it.
 pub(super) fn signed_in_client(action: Action, details: &PlainRecord) -> Option<String> {
-    details.identity.as_ref()?.method.as_deref().filter(|method| *method == "oidc-provider")?;
+    details
+        .identity
+        .as_ref()?
+        .method
+        .as_deref()
+        .filter(|method| *method == "oidc-provider")?;
     let detail = details.detail.as_deref().filter(|_| action == Action::Login)?;
     // A client's name has no space, and its namespace may follow.
     let name = detail.rsplit_once(SIGNED_IN)?.1.split(' ').next()?;
-    let namespace = details.asked.as_ref().and_then(|request| request.namespace.as_ref());
-    let prefix = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
+    let namespace = details
+        .asked
+        .as_ref()
+        .and_then(|request| request.namespace.as_ref());
+    let prefix = namespace
+        .map(|namespace| format!("{namespace}/"))
+        .unwrap_or_default();
     Some(format!("{prefix}{CLIENTS_PATH}{name}"))
 }
 
@@ -39,11 +49,22 @@ pub(super) fn disclosed_client(action: Action, details: &PlainRecord) -> Option<
 
 impl SecretChanges {
     /// `requests` selects the successful requests of all callers. Only the audit log tells when a secret was replaced.
-    pub(super) fn find(log: &LogSnapshot, requests: &Selector, output: &mut ReportOutput) -> Result<Self, ReportError> {
-        let (writes, mut changes) = (requests.with_actions(&[Action::Put, Action::Delete]), BTreeMap::new());
+    pub(super) fn find(
+        log: &LogSnapshot,
+        requests: &Selector,
+        output: &mut ReportOutput,
+    ) -> Result<Self, ReportError> {
+        let (writes, mut changes) = (
+            requests.with_actions(&[Action::Put, Action::Delete]),
+            BTreeMap::new(),
+        );
         scan_log(log, &writes, output, 1000..1000, &mut |hit, details, _| {
-            let is_about_client = details.detail.as_deref().is_some_and(|detail| detail.contains("oidc client "));
-            let Some(path) = request_path(details).filter(|_| is_about_client && details.name.is_none()) else {
+            let is_about_client = details
+                .detail
+                .as_deref()
+                .is_some_and(|detail| detail.contains("oidc client "));
+            let Some(path) = request_path(details).filter(|_| is_about_client && details.name.is_none())
+            else {
                 return Ok(());
             };
             let (client, is_replaced) = match path.strip_suffix("/rotate-secret") {

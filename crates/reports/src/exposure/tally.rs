@@ -258,9 +258,14 @@ impl<'a> Tally<'a> {
         };
         let requests = self.rows.entry(key).or_insert_with(|| Requests::new(None));
         requests.is_client_secret = kind == ExposureKind::Read;
-        let detail = if requests.is_client_secret { "client secret" } else { "session at the application" };
+        let detail = if requests.is_client_secret {
+            "client secret"
+        } else {
+            "session at the application"
+        };
         requests.add(hit, details, Some(detail), None);
-        requests.explanation = Some(oidc_clients::SESSION_EXPLANATION.to_owned()).filter(|_| !requests.is_client_secret);
+        requests.explanation =
+            Some(oidc_clients::SESSION_EXPLANATION.to_owned()).filter(|_| !requests.is_client_secret);
         self.bound_rows(output)
     }
 

@@ -60,7 +60,10 @@ impl Holdings {
                 (Some(directory), Some(role)) => (format!("{directory}{role}"), format!("role {role}")),
                 _ if login.method == "token" => continue,
                 _ if mappings::has_mappings(&login.method) => {
-                    if mappings::add_policies(&mut holdings, inquiry, account, login).boxed().await? {
+                    if mappings::add_policies(&mut holdings, inquiry, account, login)
+                        .boxed()
+                        .await?
+                    {
                         holdings.login_ids.push(user_id(login));
                     }
                     continue;

@@ -85,7 +85,9 @@ impl Inquiry {
     }
 
     pub(super) fn is_unknown(&self, subject: &str) -> bool {
-        self.lock().iter().any(|(known_subject, _)| known_subject == subject)
+        self.lock()
+            .iter()
+            .any(|(known_subject, _)| known_subject == subject)
     }
 
     pub(super) fn has_unknown(&self) -> bool {

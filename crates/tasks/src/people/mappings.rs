@@ -46,9 +46,15 @@ pub(super) async fn add_policies(
     if login.method != LDAP {
         groups.push(DEFAULT_MAPPING.to_owned());
         let everyone = inquiry.tolerate(&subject, read(api, &users_path, DEFAULT_MAPPING).await)?;
-        holdings.add(policies_of(&everyone.flatten().unwrap_or_default()), "user default");
+        holdings.add(
+            policies_of(&everyone.flatten().unwrap_or_default()),
+            "user default",
+        );
         if mapped_groups.iter().any(|team| team != DEFAULT_MAPPING) {
-            inquiry.note(&subject, "GitHub reports teams only at a login, so only those of valid tokens are shown");
+            inquiry.note(
+                &subject,
+                "GitHub reports teams only at a login, so only those of valid tokens are shown",
+            );
         }
     } else if !mapped_groups.is_empty() && !inquiry.is_unknown(&subject) {
         // After one failure the directory is not asked again, because each attempt may take its whole timeout.
@@ -61,14 +67,25 @@ pub(super) async fn add_policies(
             None => {}
         }
     }
-    groups.retain(|group| mapped_groups.iter().any(|mapped| mapped.to_lowercase() == group.to_lowercase()));
+    groups.retain(|group| {
+        mapped_groups
+            .iter()
+            .any(|mapped| mapped.to_lowercase() == group.to_lowercase())
+    });
     if groups.len() > GROUPS_MAX {
         inquiry.note(&subject, &format!("only {GROUPS_MAX} were read"));
     }
-    let noun = if login.method == LDAP { "directory group" } else { "GitHub team" };
+    let noun = if login.method == LDAP {
+        "directory group"
+    } else {
+        "GitHub team"
+    };
     for group in groups.iter().take(GROUPS_MAX) {
         let mapping = inquiry.tolerate(&subject, read(api, &groups_path, group).await)?;
-        holdings.add(policies_of(&mapping.flatten().unwrap_or_default()), &format!("{noun} {group}"));
+        holdings.add(
+            policies_of(&mapping.flatten().unwrap_or_default()),
+            &format!("{noun} {group}"),
+        );
     }
     Ok(exists)
 }
@@ -98,9 +115,17 @@ pub(super) async fn remaining(
                 "It applies to whoever has this name. Remove it with `conclave auth unmap {} --user {} --namespace {}`.",
                 shell_word(&mount.path),
                 shell_word(name),
-                shell_word(if mount.namespace.is_empty() { "root" } else { &mount.namespace })
+                shell_word(if mount.namespace.is_empty() {
+                    "root"
+                } else {
+                    &mount.namespace
+                })
             );
-            remaining.push(item(RemainingKind::Provider, &format!("{users_path}{name}"), &advice));
+            remaining.push(item(
+                RemainingKind::Provider,
+                &format!("{users_path}{name}"),
+                &advice,
+            ));
         }
     }
     let advice = match own_login {
@@ -126,7 +151,12 @@ pub(super) async fn remaining(
     Ok(remaining)
 }
 
-async fn directory_advice(inquiry: &Inquiry, api: &Api, mount: &AuthMount, name: &str) -> Result<String, TaskError> {
+async fn directory_advice(
+    inquiry: &Inquiry,
+    api: &Api,
+    mount: &AuthMount,
+    name: &str,
+) -> Result<String, TaskError> {
     let subject = format!("Whether the directory of {} still has their account", mount.path);
     let state = match inquiry.tolerate(&subject, check::find_user(api, &mount.path, name).await)? {
         Some(None) => {

@@ -65,8 +65,14 @@ pub(super) async fn find(inquiry: &Inquiry, account: &Account) -> Result<Vec<Rem
 /// The applications that they signed in to with this cluster as the OIDC provider. `rows` are those of their exposure report.
 pub(super) fn sign_ins(rows: &[ExposureRow]) -> impl Iterator<Item = RemainingAccess> {
     let advice = "They signed in to this application. Offboarding ends their access tokens, but only the application can end its own session.";
-    let logins = rows.iter().filter(|row| row.kind == ExposureKind::Credential && row.action == "login");
-    let clients = logins.filter_map(|row| row.path.as_ref().filter(|path| path.contains("identity/oidc/client/")));
+    let logins = rows
+        .iter()
+        .filter(|row| row.kind == ExposureKind::Credential && row.action == "login");
+    let clients = logins.filter_map(|row| {
+        row.path
+            .as_ref()
+            .filter(|path| path.contains("identity/oidc/client/"))
+    });
     clients.map(|path| item(RemainingKind::External, path, advice))
 }
 

@@ -84,7 +84,11 @@ impl SetupName {
 
     /// The CLI's command.
     pub(crate) fn command(&self) -> &'static str {
-        if self.is_ldap() { "sso ldap" } else { self.kind.command() }
+        if self.is_ldap() {
+            "sso ldap"
+        } else {
+            self.kind.command()
+        }
     }
 
     /// The name of its policy, and of its group if it has one.
@@ -122,7 +126,10 @@ impl SetupName {
 
     pub(crate) fn not_found(&self) -> TaskError {
         TaskError::not_found(match self.kind {
-            SetupKind::Sso => format!("{self} is not set up by `conclave {} setup` in this namespace", self.command()),
+            SetupKind::Sso => format!(
+                "{self} is not set up by `conclave {} setup` in this namespace",
+                self.command()
+            ),
             kind => format!(
                 "{self} does not exist; `conclave {} list` shows those that do",
                 kind.command()

@@ -20,7 +20,11 @@ pub(super) async fn follow(api: &Api, plan: &mut Plan) -> Result<(), TaskError> 
     let digests = record.map(|record| record.objects.clone()).unwrap_or_default();
     let (noun, separator, methods) = match plan.setup.is_ldap() {
         true => (objects::CONFIGURATION, "/config", &["ldap"][..]),
-        false => ("role", "/role/", &["approle", "kubernetes", "jwt", "oidc", "aws"][..]),
+        false => (
+            "role",
+            "/role/",
+            &["approle", "kubernetes", "jwt", "oidc", "aws"][..],
+        ),
     };
     let Some((path, digest)) = digests
         .into_iter()

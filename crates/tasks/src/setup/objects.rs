@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const GROUPS_PATH: &str = "identity/group/name/";
 
 /// The fields of a read that no write sets.
-const GENERATED_FIELDS: [&str; 10] = [
+const GENERATED_FIELDS: [&str; 12] = [
     "alias",
     "bindpass_set",
+    "bound_iam_principal_id",
     "creation_time",
     "id",
     "last_update_time",
@@ -20,6 +21,7 @@ const GENERATED_FIELDS: [&str; 10] = [
     "name",
     "namespace_id",
     "parent_group_ids",
+    "role_id",
     "status",
 ];
 
@@ -95,7 +97,11 @@ impl ExistingObject {
         path: &str,
         record: Option<&Record>,
     ) -> Result<Option<Self>, TaskError> {
-        let Some(view) = api.read(path).await?.filter(|view| !is_unconfigured_directory(view)) else {
+        let Some(view) = api
+            .read(path)
+            .await?
+            .filter(|view| !is_unconfigured_directory(view))
+        else {
             return Ok(None);
         };
         let digest = digest_of(&view);
@@ -125,7 +131,10 @@ impl ExistingObject {
 
 /// An LDAP method responds with its defaults until it is configured.
 fn is_unconfigured_directory(view: &Value) -> bool {
-    view["url"] == "ldap://127.0.0.1" && ["binddn", "userdn", "groupdn", "upndomain"].iter().all(|field| view[field] == "")
+    view["url"] == "ldap://127.0.0.1"
+        && ["binddn", "userdn", "groupdn", "upndomain"]
+            .iter()
+            .all(|field| view[field] == "")
 }
 
 /// A group as it would be if none of the team's users had been deleted. Deleting an entity removes it from its groups,

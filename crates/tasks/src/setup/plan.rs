@@ -318,7 +318,10 @@ impl Plan {
                 true => "the bind password (--bind-password-file)",
                 false => "the client secret (--client-secret-file)",
             };
-            self.reject(TaskError::invalid(format!("writing {} needs {secret}", object.path)));
+            self.reject(TaskError::invalid(format!(
+                "writing {} needs {secret}",
+                object.path
+            )));
         }
         outcome
     }

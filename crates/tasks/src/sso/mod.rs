@@ -204,28 +204,28 @@ async fn is_removable(api: &Api, plan: &mut Plan, mount: &AuthMount) -> Result<b
     )
 }
 
-    /// The administrators' rules.
-    fn administrator_rules(admin_groups: &[String], is_root_namespace: bool) -> Rules {
-        let mut rules = Rules::default();
-        if admin_groups.is_empty() {
-            return rules;
-        }
-        // The `default` policy has narrower rules for the others, which would take precedence over `*`.
-        for path in [
-            "*",
-            "identity/entity/id/{{identity.entity.id}}",
-            "identity/entity/name/{{identity.entity.name}}",
-            "sys/leases/lookup",
-        ] {
-            rules.allow(path, &ALL_CAPABILITIES);
-        }
-        if is_root_namespace {
-            // A wildcard does not grant these.
-            rules.allow("sys/conclave/audit", &["read"]);
-            rules.allow("sys/conclave/operate", &["update"]);
-        }
-        rules
+/// The administrators' rules.
+fn administrator_rules(admin_groups: &[String], is_root_namespace: bool) -> Rules {
+    let mut rules = Rules::default();
+    if admin_groups.is_empty() {
+        return rules;
     }
+    // The `default` policy has narrower rules for the others, which would take precedence over `*`.
+    for path in [
+        "*",
+        "identity/entity/id/{{identity.entity.id}}",
+        "identity/entity/name/{{identity.entity.name}}",
+        "sys/leases/lookup",
+    ] {
+        rules.allow(path, &ALL_CAPABILITIES);
+    }
+    if is_root_namespace {
+        // A wildcard does not grant these.
+        rules.allow("sys/conclave/audit", &["read"]);
+        rules.allow("sys/conclave/operate", &["update"]);
+    }
+    rules
+}
 
 /// Rejects a change that takes the caller out of the administrators' group, because they could not finish it.
 async fn keep_caller_an_administrator(

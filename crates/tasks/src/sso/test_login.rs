@@ -51,10 +51,13 @@ async fn add_directory_groups(api: &Api, identity: &Value, result: &mut SsoTestR
     let mount = identity["auth_mount"].as_str().unwrap_or_default();
     match check::find_user(&api, mount, &result.name).await {
         Ok(user) => result.groups = user.and_then(|user| user.groups),
-        Err(error) => result.warnings.push(format!("the directory's groups are unknown: {}", error.message)),
+        Err(error) => result
+            .warnings
+            .push(format!("the directory's groups are unknown: {}", error.message)),
     }
     if result.groups.as_ref().is_some_and(Vec::is_empty) {
-        let warning = "the directory has no group with this person. If it should, check --group-dn and --preset";
+        let warning =
+            "the directory has no group with this person. If it should, check --group-dn and --preset";
         result.warnings.push(warning.to_owned());
     }
 }
@@ -86,7 +89,9 @@ async fn describe(login: &Api, caller: &Value) -> Result<SsoTestResult, TaskErro
             .as_str()
             .and_then(|list| serde_json::from_str(list).ok()),
         teams: teams.map(str::to_owned).collect(),
-        is_administrator: [SetupName::sso(), SetupName::ldap()].iter().any(|setup| policies.contains(&setup.policy())),
+        is_administrator: [SetupName::sso(), SetupName::ldap()]
+            .iter()
+            .any(|setup| policies.contains(&setup.policy())),
         policies,
         warnings: Vec::new(),
     };

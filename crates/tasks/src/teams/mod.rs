@@ -186,12 +186,18 @@ async fn sso_mount(
     let reason = match (path, &candidates[..]) {
         (Some(path), _) => match mounts.get(path).filter(|mount| mount.reports_groups()) {
             Some(mount) => return Ok(mount.clone()),
-            None => format!("there is no OIDC auth method at auth/{path}/, nor one for LDAP or GitHub; name one with --sso-path"),
+            None => format!(
+                "there is no OIDC auth method at auth/{path}/, nor one for LDAP or GitHub; name one with --sso-path"
+            ),
         },
         (None, [mount]) => return Ok(mount.clone()),
         (None, []) => "a provider's group needs single sign-on; run `conclave sso setup` first".to_owned(),
         (None, [mount, ..]) => {
-            let kind = if mount.takes_jwts() { "OIDC" } else { "LDAP or GitHub" };
+            let kind = if mount.takes_jwts() {
+                "OIDC"
+            } else {
+                "LDAP or GitHub"
+            };
             format!("there are several {kind} auth methods; name one with --sso-path")
         }
     };

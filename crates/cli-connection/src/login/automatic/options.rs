@@ -146,8 +146,11 @@ impl AutomaticLoginArgs {
                 ));
             }
             None if !connection.has_credential_option() => {
-                let invalid =
-                    |_| CliError::Usage(format!("{METHOD_VARIABLE} must be approle, jwt, kubernetes, aws or github"));
+                let invalid = |_| {
+                    CliError::Usage(format!(
+                        "{METHOD_VARIABLE} must be approle, jwt, kubernetes, aws or github"
+                    ))
+                };
                 let parse = |name: String| AutomaticMethod::from_str(&name, false).map_err(invalid);
                 variable(METHOD_VARIABLE)?.map(parse).transpose()?
             }

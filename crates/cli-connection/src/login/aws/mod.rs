@@ -17,7 +17,7 @@ mod temporary;
 
 use super::api::{AuthMount, IssuedToken};
 use crate::CliError;
-use conclave_types::credential;
+use conclave_types::{credential, plaintext};
 use serde::Serialize;
 use signature::SignedRequest;
 use source::KeySource;
@@ -45,6 +45,14 @@ pub(super) struct AwsLogin<'a> {
     pub profile: Option<&'a str>,
 }
 
+#[derive(Serialize)]
+struct LoginRequest {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    role: String,
+    #[serde(flatten)]
+    signed_request: SignedRequest,
+}
+
 /// An access key. Each part is one word of printable ASCII.
 struct AccessKey {
     id: String,
@@ -70,22 +78,39 @@ impl AwsLogin<'_> {
         Ok(())
     }
 
-    /// Gets the keys again, because temporary ones expire, and sends a new signature.
     pub(super) async fn log_in(self, mount: &AuthMount, timeout: Duration) -> Result<IssuedToken, CliError> {
-        #[derive(Serialize)]
-        struct Body<'a> {
-            #[serde(skip_serializing_if = "str::is_empty")]
-            role: &'a str,
-            #[serde(flatten)]
-            request: &'a SignedRequest,
-        }
+        mount
+            .log_in_at_provider("login", &self.sign(timeout).await?)
+            .await
+    }
+
+    /// Gets the keys again, because temporary ones expire, and signs a new request.
+    async fn sign(self, timeout: Duration) -> Result<LoginRequest, CliError> {
         self.check()?;
         let source = KeySource::choose(self.profile, self.region, &process_variable)?;
         let key = source.access_key(timeout).await?;
-        let request = &SignedRequest::new(&key, self.region, self.server_id, jiff::Timestamp::now())?;
-        let role = self.role;
-        mount.log_in("login", &Body { role, request }).await
+        Ok(LoginRequest {
+            role: self.role.to_owned(),
+            signed_request: SignedRequest::new(&key, self.region, self.server_id, jiff::Timestamp::now())?,
+        })
     }
+}
+
+/// The JSON body of a login with this host's AWS keys. It is a credential.
+pub async fn sign_aws_login(
+    role: &str,
+    server_id: Option<&str>,
+    region: Option<&str>,
+    timeout: Duration,
+) -> Result<Zeroizing<String>, CliError> {
+    let login = AwsLogin {
+        role,
+        region,
+        server_id,
+        profile: None,
+    };
+    let json = plaintext::json(&login.sign(timeout).await?);
+    Ok(Zeroizing::new(String::from_utf8_lossy(&json).into_owned()))
 }
 
 impl AccessKey {

@@ -106,7 +106,13 @@ mod tests {
     fn the_signature_equals_that_of_botocore() {
         let now = "2026-01-02T03:04:05Z".parse().unwrap();
         for (region, token, server_id, url, signature) in [
-            (None, None, None, "https://sts.amazonaws.com/", "0b7f32eecf17d065dc45c94038ed269a6bfdda6c57adf26d330fa746cc4266b6"),
+            (
+                None,
+                None,
+                None,
+                "https://sts.amazonaws.com/",
+                "0b7f32eecf17d065dc45c94038ed269a6bfdda6c57adf26d330fa746cc4266b6",
+            ),
             (
                 Some("cn-north-1"),
                 Some("to/ken=="),

@@ -83,7 +83,8 @@ impl KeySource {
 
 fn from_variables(region: Option<&str>, variable: Environment<'_>) -> Result<Option<KeySource>, CliError> {
     let secret = |name: &str| variable(name).map(Zeroizing::new);
-    let needs = |present: &str, missing: &str| CliError::Usage(format!("{present} is set, but {missing} is not"));
+    let needs =
+        |present: &str, missing: &str| CliError::Usage(format!("{present} is set, but {missing} is not"));
     match (variable("AWS_ACCESS_KEY_ID"), secret("AWS_SECRET_ACCESS_KEY")) {
         (Some(id), Some(secret_key)) => {
             let token = secret("AWS_SESSION_TOKEN");
@@ -123,7 +124,13 @@ fn from_profile(
              eval \"$(aws configure export-credentials --format env)\""
         )));
     }
-    match ["aws_access_key_id", "aws_secret_access_key", "web_identity_token_file"].map(|name| profile.get(name)) {
+    match [
+        "aws_access_key_id",
+        "aws_secret_access_key",
+        "web_identity_token_file",
+    ]
+    .map(|name| profile.get(name))
+    {
         [None, None, None] => Ok(None),
         [Some(id), Some(secret), None] => {
             let key = AccessKey::new(&origin, id, secret, profile.get("aws_session_token"))?;
@@ -182,7 +189,8 @@ fn container(variable: Environment<'_>) -> Result<Option<Container>, CliError> {
 
 fn instance(variable: Environment<'_>) -> Result<Instance, CliError> {
     const ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
-    let has_value = |name: &str, value: &str| variable(name).is_some_and(|text| text.eq_ignore_ascii_case(value));
+    let has_value =
+        |name: &str, value: &str| variable(name).is_some_and(|text| text.eq_ignore_ascii_case(value));
     if has_value("AWS_EC2_METADATA_DISABLED", "true") {
         return Err(CliError::Usage(
             "no AWS keys were found in variables, a profile or a container role, and AWS_EC2_METADATA_DISABLED rules out an \
@@ -258,11 +266,27 @@ mod tests {
             (Some("ci"), keys, "key CI"),
             (None, "PROFILE=ci CONTAINER_CREDENTIALS_RELATIVE_URI=/a", "key CI"),
             (None, web, "web https://sts.eu-west-1.amazonaws.com/"),
-            (None, "PROFILE=web", "web https://sts.cn-north-1.amazonaws.com.cn/"),
-            (None, "CONTAINER_CREDENTIALS_RELATIVE_URI=/a", "container http://169.254.170.2/a"),
-            (None, "CONTAINER_CREDENTIALS_FULL_URI=http://[fd00:ec2::23]/a", "container http://[fd00:ec2::23]/a"),
+            (
+                None,
+                "PROFILE=web",
+                "web https://sts.cn-north-1.amazonaws.com.cn/",
+            ),
+            (
+                None,
+                "CONTAINER_CREDENTIALS_RELATIVE_URI=/a",
+                "container http://169.254.170.2/a",
+            ),
+            (
+                None,
+                "CONTAINER_CREDENTIALS_FULL_URI=http://[fd00:ec2::23]/a",
+                "container http://[fd00:ec2::23]/a",
+            ),
             (None, "", "instance http://169.254.169.254/"),
-            (None, "EC2_METADATA_SERVICE_ENDPOINT_MODE=IPv6", "instance http://[fd00:ec2::254]/"),
+            (
+                None,
+                "EC2_METADATA_SERVICE_ENDPOINT_MODE=IPv6",
+                "instance http://[fd00:ec2::254]/",
+            ),
         ] {
             assert_eq!(choice(profile, assignments), expected);
         }
@@ -278,10 +302,26 @@ mod tests {
             (None, "PROFILE=half", "needs aws_access_key_id with"),
             (None, "PROFILE=stray", "in neither"),
             (Some("empty"), "", "has no keys"),
-            (None, "PROFILE=web REGION=evil.example/", "not the name of an AWS region"),
-            (None, "PROFILE=web ENDPOINT_URL_STS=http://sts.example", "must be an https:// URL"),
-            (None, "CONTAINER_CREDENTIALS_RELATIVE_URI=@host.example/a", "begin with a slash"),
-            (None, "CONTAINER_CREDENTIALS_FULL_URI=http://host.example/a", "must be an https:// URL"),
+            (
+                None,
+                "PROFILE=web REGION=evil.example/",
+                "not the name of an AWS region",
+            ),
+            (
+                None,
+                "PROFILE=web ENDPOINT_URL_STS=http://sts.example",
+                "must be an https:// URL",
+            ),
+            (
+                None,
+                "CONTAINER_CREDENTIALS_RELATIVE_URI=@host.example/a",
+                "begin with a slash",
+            ),
+            (
+                None,
+                "CONTAINER_CREDENTIALS_FULL_URI=http://host.example/a",
+                "must be an https:// URL",
+            ),
             (None, "EC2_METADATA_DISABLED=TRUE", "no AWS keys were found"),
         ] {
             let choice = choice(profile, assignments);

@@ -101,7 +101,8 @@ impl Container {
         let mut request = issuer.client.get(self.url);
         let file_token = self.token_file.as_deref().map(read_token_file).transpose()?;
         if let Some(token) = file_token.or(self.token) {
-            let invalid = || CliError::Invalid("the container's authorization token is not one line of text".into());
+            let invalid =
+                || CliError::Invalid("the container's authorization token is not one line of text".into());
             request = request.header(AUTHORIZATION, secret_header(&token).ok_or_else(invalid)?);
         }
         let text = issuer.send(request).await?;
@@ -117,7 +118,8 @@ impl Instance {
         let keys = async {
             let request = issuer.client.put(url("/latest/api/token"));
             let request = request.header("x-aws-ec2-metadata-token-ttl-seconds", "60");
-            let token = secret_header(&issuer.send(request.body("")).await?).ok_or_else(|| issuer.garbled())?;
+            let token =
+                secret_header(&issuer.send(request.body("")).await?).ok_or_else(|| issuer.garbled())?;
             let get = |path: &str| {
                 let request = issuer.client.get(url(path));
                 issuer.send(request.header("x-aws-ec2-metadata-token", token.clone()))
@@ -125,7 +127,11 @@ impl Instance {
             let roles = get(INSTANCE_ROLES_PATH).await?;
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
             let role = roles.lines().next().filter(|role| role.bytes().all(is_allowed));
-            let text = get(&format!("{INSTANCE_ROLES_PATH}{}", role.ok_or_else(|| issuer.garbled())?)).await?;
+            let text = get(&format!(
+                "{INSTANCE_ROLES_PATH}{}",
+                role.ok_or_else(|| issuer.garbled())?
+            ))
+            .await?;
             issuer.access_key(serde_json::from_str(&text).ok())
         };
         let advice = "No keys are in variables, a profile or a container role either; `conclave login --help` lists the sources";
@@ -139,7 +145,12 @@ impl Instance {
 }
 
 impl Issuer {
-    fn new(name: &'static str, url: &Url, ca_path: Option<&Path>, timeout: Duration) -> Result<Self, CliError> {
+    fn new(
+        name: &'static str,
+        url: &Url,
+        ca_path: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, CliError> {
         let trust = ServerTrust::from_file(ca_path);
         let trust = trust.map_err(|error| CliError::Usage(format!("AWS_CA_BUNDLE: {error}")))?;
         let mut builder = server_client_builder(url, trust).timeout(timeout);
@@ -147,7 +158,9 @@ impl Issuer {
             // A proxy would see the keys, or return those of its own host.
             builder = builder.no_proxy();
         }
-        let client = builder.build().map_err(|error| CliError::Other(describe(error)))?;
+        let client = builder
+            .build()
+            .map_err(|error| CliError::Other(describe(error)))?;
         Ok(Self { client, name })
     }
 
@@ -158,7 +171,9 @@ impl Issuer {
             |error: reqwest::Error| ClientError::Unavailable(message(&describe(error.without_url())));
         let response = request.send().await.map_err(unavailable)?;
         let status = response.status();
-        let body = read_body(response, RESPONSE_BYTES_MAX).await.map_err(unavailable)?;
+        let body = read_body(response, RESPONSE_BYTES_MAX)
+            .await
+            .map_err(unavailable)?;
         let text = body.as_ref().and_then(|body| str::from_utf8(body).ok());
         if status.is_success() {
             return Ok(Zeroizing::new(text.ok_or_else(|| self.garbled())?.to_owned()));
@@ -204,7 +219,11 @@ fn sts_error(text: &str) -> Option<String> {
 
 fn read_token_file(path: &Path) -> Result<Zeroizing<String>, CliError> {
     // With the directory, a file named `-` is not standard input.
-    let path = if path == Path::new("-") { Path::new("./-") } else { path };
+    let path = if path == Path::new("-") {
+        Path::new("./-")
+    } else {
+        path
+    };
     read_secret(Some(path), "Token")
 }
 

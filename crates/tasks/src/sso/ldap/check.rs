@@ -1,8 +1,10 @@
 //! Asks an LDAP auth method about its directory and its users.
 
 use crate::{Api, TaskError, api::strings};
-use serde::Deserialize;
-use serde_json::json;
+use conclave_proto::tasks::SecretText;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const ALIASES_PATH: &str = "identity/entity-alias/id/";
 const ALIASES_MAX: usize = 5_000;
@@ -40,12 +42,42 @@ impl DirectoryCheck {
 
 /// `mount` is a path such as `auth/ldap/`.
 pub(crate) async fn run(api: &Api, mount: &str, username: Option<&str>) -> Result<DirectoryCheck, TaskError> {
+    let request = username.map_or_else(|| json!({}), |name| json!({ "username": name }));
+    send(api, mount, &request).await
+}
+
+/// Tries a configuration without storing it, which needs `sudo`.
+pub(super) async fn try_config(
+    api: &Api,
+    mount: &str,
+    fields: &Value,
+    bindpass: &SecretText,
+) -> Result<DirectoryCheck, TaskError> {
+    /// The password stays out of `Value`, which is not zeroized.
+    #[derive(Serialize)]
+    struct Config<'a> {
+        #[serde(flatten)]
+        fields: &'a Value,
+        bindpass: &'a SecretText,
+    }
+    send(
+        api,
+        mount,
+        &BTreeMap::from([("config", Config { fields, bindpass })]),
+    )
+    .await
+}
+
+async fn send(
+    api: &Api,
+    mount: &str,
+    request: &(impl Serialize + Sync),
+) -> Result<DirectoryCheck, TaskError> {
     #[derive(Deserialize)]
     struct Response {
         data: DirectoryCheck,
     }
-    let request = username.map_or_else(|| json!({}), |name| json!({ "username": name }));
-    let reply = api.write(&format!("{mount}check"), &request).await?;
+    let reply = api.write(&format!("{mount}check"), request).await?;
     Ok(reply.parse::<Response>()?.data)
 }
 
@@ -58,7 +90,8 @@ pub(crate) async fn find_user(api: &Api, mount: &str, name: &str) -> Result<Opti
         Some(user) if user.status == "not_found" => Ok(None),
         user => {
             let reason = user.and_then(|user| user.error).or(failure);
-            let reason = reason.unwrap_or_else(|| "the directory does not show one entry for this name".to_owned());
+            let reason =
+                reason.unwrap_or_else(|| "the directory does not show one entry for this name".to_owned());
             Err(TaskError::invalid(reason))
         }
     }
@@ -67,7 +100,10 @@ pub(crate) async fn find_user(api: &Api, mount: &str, name: &str) -> Result<Opti
 /// False only if it is certain that no entity has an alias at this auth method.
 pub(super) async fn may_have_users(api: &Api, accessor: &str) -> Result<bool, TaskError> {
     let limit = ALIASES_MAX.to_string();
-    let page = match api.query(ALIASES_PATH, &[("list", "true"), ("limit", &limit)]).await {
+    let page = match api
+        .query(ALIASES_PATH, &[("list", "true"), ("limit", &limit)])
+        .await
+    {
         Err(error) if error.is_denied() => return Ok(true),
         page => page?.unwrap_or_default(),
     };

@@ -76,6 +76,7 @@ async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, 
     let group_ids = provider_groups::find_or_create(api, &mut plan, &mount, &settings.admin_groups).await?;
     keep_caller_an_administrator(api, &mut plan, &group_ids).await?;
     let mut objects = vec![settings::config(&settings, &mount, request.bind_password)?];
+    let was_tried = try_before_writing(api, &mut plan, &mount, &objects[0]).await?;
     if !group_ids.is_empty() {
         objects.push(OwnedObject::group(&plan.setup, &[], &group_ids));
     }
@@ -92,7 +93,9 @@ async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, 
     };
     let applied = plan.apply(api, Expectation::Either, wanted).await?;
     let (mut report, settings, status) = (applied.report, applied.settings, applied.status);
-    check_directory(api, &mount, &mut report).await?;
+    if !was_tried {
+        check_directory(api, &mount, &mut report).await?;
+    }
     if !settings.admin_groups.is_empty() && old.is_none_or(|old| old.admin_groups != settings.admin_groups) {
         let warnings = overlaps::with_all_teams(api).boxed().await;
         report.warnings.extend(warnings);
@@ -103,15 +106,44 @@ async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, 
     })
 }
 
+/// Keeps a configuration that does not work from replacing one that does. Returns false if it cannot be tried yet: without
+/// the auth method, the password or the permission.
+async fn try_before_writing(
+    api: &Api,
+    plan: &mut Plan,
+    mount: &AuthMount,
+    config: &OwnedObject,
+) -> Result<bool, TaskError> {
+    let password = config.secret.as_ref().and_then(|secret| secret.value.as_ref());
+    let Some(password) = password.filter(|_| mount.exists) else {
+        return Ok(false);
+    };
+    let result = match check::try_config(api, &format!("auth/{}/", mount.path), &config.data, password).await
+    {
+        Err(error) if error.is_denied() => return Ok(false),
+        result => result?,
+    };
+    let failures = result.failures();
+    if failures.len() == result.servers.len() {
+        plan.reject(TaskError::invalid(format!(
+            "nothing was changed, because nobody could log in with these settings: {}",
+            failures.join("; ")
+        )));
+    }
+    for failure in failures {
+        plan.warn(format!("logins fail at {failure}"));
+    }
+    Ok(true)
+}
+
 /// Has a node try the stored configuration. Only a new one must work, because a directory that is down must not keep anyone
 /// from changing the administrators.
 async fn check_directory(api: &Api, mount: &AuthMount, report: &mut TaskReport) -> Result<(), TaskError> {
-    let is_change = |step: &Step| {
-        step.path == mount.config_path() && step.outcome != StepOutcome::Unchanged
-    };
+    let is_change = |step: &Step| step.path == mount.config_path() && step.outcome != StepOutcome::Unchanged;
     let is_new = report.steps.iter().any(is_change);
     if is_new && report.dry_run {
-        let warning = "the directory was not contacted, because a node can try only a stored configuration";
+        let warning =
+            "the directory was not contacted, because that needs the auth method and the bind password";
         report.warnings.push(warning.to_owned());
         return Ok(());
     }
@@ -139,7 +171,10 @@ async fn check_directory(api: &Api, mount: &AuthMount, report: &mut TaskReport) 
 fn check_same_path(plan: &mut Plan, old: &DirectorySettings, new: &DirectorySettings) {
     if old.path != new.path {
         plan.reject(TaskError::conflict(match plan.was_moved {
-            true => format!("the auth method was moved to auth/{0}/; pass --path {0}", old.path),
+            true => format!(
+                "the auth method was moved to auth/{0}/; pass --path {0}",
+                old.path
+            ),
             false => format!(
                 "LDAP is set up at auth/{}/; run `conclave sso ldap remove` before you choose another path",
                 old.path

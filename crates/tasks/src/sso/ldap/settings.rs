@@ -75,7 +75,9 @@ pub(super) fn from_request(request: &DirectoryRequest) -> Result<DirectorySettin
 
 /// Whether each name certainly means the same person under both settings.
 pub(super) fn has_same_users(old: &DirectorySettings, new: &DirectorySettings) -> bool {
-    old.urls.iter().any(|url| new.urls.iter().any(|other| host(url) == host(other)))
+    old.urls
+        .iter()
+        .any(|url| new.urls.iter().any(|other| host(url) == host(other)))
         && old.user_dn.eq_ignore_ascii_case(&new.user_dn)
         && old.user_attribute.eq_ignore_ascii_case(&new.user_attribute)
 }
@@ -86,7 +88,8 @@ pub(super) fn config(
     mount: &AuthMount,
     bind_password: Option<SecretText>,
 ) -> Result<OwnedObject, TaskError> {
-    let is_invalid = |password: &SecretText| password.as_str().is_empty() || password.as_str().contains(char::is_control);
+    let is_invalid =
+        |password: &SecretText| password.as_str().is_empty() || password.as_str().contains(char::is_control);
     if bind_password.as_ref().is_some_and(is_invalid) {
         return Err(TaskError::invalid("the bind password must be one line of text"));
     }
@@ -147,7 +150,9 @@ fn urls(given_urls: &[String]) -> Result<Vec<String>, TaskError> {
 
 fn host(url: &str) -> &str {
     let authority = url.split_once("://").map_or(url, |(_, authority)| authority);
-    let parts = authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    let parts = authority
+        .rsplit_once(':')
+        .filter(|(_, port)| !port.ends_with(']'));
     parts.map_or(authority, |(host, _)| host)
 }
 
@@ -157,13 +162,24 @@ fn check(settings: &DirectorySettings) -> Result<(), TaskError> {
     for (noun, dn) in [("user DN", &settings.user_dn), ("group DN", &settings.group_dn)] {
         input::check_text(noun, dn)?;
         if !dn.contains('=') {
-            return Err(input::rejection(noun, dn, "it must look like ou=people,dc=example,dc=org"));
+            return Err(input::rejection(
+                noun,
+                dn,
+                "it must look like ou=people,dc=example,dc=org",
+            ));
         }
     }
     let attribute = &settings.user_attribute;
     input::check_text("attribute", attribute)?;
-    if !attribute.chars().all(|character| character.is_ascii_alphanumeric() || character == '-') {
-        return Err(input::rejection("attribute", attribute, "it can have letters, digits and `-`"));
+    if !attribute
+        .chars()
+        .all(|character| character.is_ascii_alphanumeric() || character == '-')
+    {
+        return Err(input::rejection(
+            "attribute",
+            attribute,
+            "it can have letters, digits and `-`",
+        ));
     }
     // A filter without the user would match the same entries for everyone, and so make everyone an administrator.
     for (noun, filter, fields) in [
@@ -186,9 +202,20 @@ mod tests {
     #[test]
     fn a_url_names_one_server() {
         let normalized = |url: &str| urls(&[url.to_owned()]).ok().map(|urls| urls.concat());
-        assert_eq!(normalized("LDAPS://DC1.example/").as_deref(), Some("ldaps://dc1.example"));
+        assert_eq!(
+            normalized("LDAPS://DC1.example/").as_deref(),
+            Some("ldaps://dc1.example")
+        );
         assert_eq!([host("ldap://[::1]"), host("ldap://[::1]:389")], ["[::1]"; 2]);
-        for url in ["ldapi://a", "ldap://", "ldap://:1", "ldap://a,ldap://b", "ldap://u:p@a", "ldap://a/dc=b", "a"] {
+        for url in [
+            "ldapi://a",
+            "ldap://",
+            "ldap://:1",
+            "ldap://a,ldap://b",
+            "ldap://u:p@a",
+            "ldap://a/dc=b",
+            "a",
+        ] {
             assert_eq!(normalized(url), None, "{url}");
         }
     }
