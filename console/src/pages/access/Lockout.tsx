@@ -30,6 +30,7 @@ const FIELDS: SettingField[] = [
   {
     name: "lockout_disable",
     kind: "flag",
+    isResetIfOmitted: true,
     label: "Never lock anyone out",
     description: "An attacker can then keep guessing a password.",
   },
@@ -41,7 +42,9 @@ const DEFAULTS = { lockout_threshold: 5, lockout_duration: 900, lockout_counter_
 async function readLockout(mount: Mount, signal?: AbortSignal): Promise<Settings> {
   const tuning = (await readSettings(tunePath(mount), mount.namespace, signal)) ?? {};
   const stored = FIELDS.flatMap(({ name }) => (tuning[`user_${name}`] ? [[name, tuning[`user_${name}`]]] : []));
-  return { ...DEFAULTS, lockout_disable: false, ...Object.fromEntries(stored) };
+  // An AppRole mount locks nothing out until it has settings.
+  const isOff = mount.kind === "approle" && !("user_lockout_disable" in tuning);
+  return { ...DEFAULTS, lockout_disable: isOff, ...Object.fromEntries(stored) };
 }
 
 async function listLockedUsers({ accessor, namespace }: Mount, signal: AbortSignal): Promise<string[]> {
@@ -116,7 +119,7 @@ export function Lockout({ mount, frame }: { mount: Mount; frame: Frame }) {
             <Table
               label="Locked out"
               columns={[
-                { header: mount.kind === "approle" ? "Role ID" : "User", cell: (name) => <RowName text={name} /> },
+                { header: mount.kind === "approle" ? "Role" : "User", cell: (name) => <RowName text={name} /> },
                 !!can?.(`${unlockPath}*`, "update") && {
                   header: "",
                   width: "120px",

@@ -83,8 +83,8 @@ export const ACTIONS = (
 /** The action in an entry's Merkle leaf. That of a key's use is `get`, which older verifiers know. */
 export const leafAction = (action: string): string => (action === "use" ? "get" : action);
 
-/** Whether the entry is about a transit mount or one of its keys. */
-export const isAboutKeys = ({ store }: AuditEntry): boolean => /(^|\/)transit_[^/]*$/.test(store ?? "");
+/** Whether the entry is about a transit mount or one of its keys, or a key that signs identity tokens. */
+export const isAboutKeys = ({ store }: AuditEntry): boolean => /(^|\/)(transit|identity)_[^/]*$/.test(store ?? "");
 
 /** Whether the entry is about a PKI or SSH mount, its certificates or one of its CA keys. */
 export const isAboutCertificates = ({ store }: AuditEntry): boolean => /(^|\/)(pki|ssh)_[^/]*$/.test(store ?? "");

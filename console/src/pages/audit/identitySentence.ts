@@ -12,8 +12,6 @@ const RULES: [action: string, pattern: RegExp, text: string][] = [
   ],
   ["use", /^ID token signed for client (?<name>.+), entity (?<entity>\S+)/s, "sign an ID token for the client #"],
   ["info", /^identity token introspection/, "introspect an identity token"],
-  ["get", /^secret of oidc client (?<name>.+)/s, "read the secret of the OIDC client #"],
-  ["put", /^secret of oidc client (?<name>.+)/s, "replace the secret of the OIDC client #"],
   ["grant", /^(?:authorization code for .+ at|sign-in to) oidc client (?<name>.+)/s, "start signing in to #"],
   [
     "redeem",

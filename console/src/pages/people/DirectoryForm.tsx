@@ -64,7 +64,7 @@ type Request = ReturnType<typeof toRequest>;
 const cliOptions = (request: Request, stored: Directory | undefined) => [
   option("--preset", request.preset),
   (request.urls.length > 0 ? request.urls : ["URL"]).map((url) => option("--url", url)),
-  request.ca && ["--ca-file", "FILE"],
+  request.ca ? ["--directory-ca", "FILE"] : !!stored?.ca && "--no-directory-ca",
   option("--bind-dn", request.bind_dn || "DN"),
   (!stored || !!request.bind_password) && ["--bind-password-file", "FILE"],
   [option("--user-dn", request.user_dn || "DN"), option("--group-dn", request.group_dn || "DN")],
