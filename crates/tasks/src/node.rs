@@ -9,6 +9,9 @@ use zeroize::Zeroizing;
 pub trait Node: Send + Sync {
     fn facts(&self) -> &Facts;
 
+    /// Whether the mount at this path in the task's namespace may use the node's AWS identity.
+    fn allows_cloud_identity(&self, mount_path: &str) -> bool;
+
     /// Sends a request through the node's router. It is authorized, limited and audited like any other of the caller.
     fn send(&self, request: StepRequest) -> BoxFuture<'_, Result<StepResponse, TaskError>>;
 

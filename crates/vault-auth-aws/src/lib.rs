@@ -58,7 +58,6 @@ static TYPE: EngineType = EngineType {
 pub static BACKEND: Backend = Backend {
     key_requests: config::key_requests,
     auth: Some(AuthMethod {
-        login_prefix: "login",
         login_role: Some(login::requested_role),
         roles: Some(|listing| listing.with_parameters(|role: &Role| &role.parameters)),
         renewal_requires_same_policies: false,

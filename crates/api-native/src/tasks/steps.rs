@@ -207,6 +207,12 @@ impl Node for StepSender {
         &self.facts
     }
 
+    fn allows_cloud_identity(&self, mount_path: &str) -> bool {
+        self.app
+            .outbound
+            .allows_cloud_identity(&self.facts.namespace, mount_path)
+    }
+
     fn send(&self, request: StepRequest) -> BoxFuture<'_, Result<StepResponse, TaskError>> {
         self.send_with_retries(request).boxed()
     }

@@ -3,12 +3,12 @@
 use crate::input_files::{read_ca, read_secret};
 use clap::{ArgGroup, Args};
 use conclave_cli_io::CliError;
-use conclave_proto::tasks::apps::{AppLogin, CiLogin, LoginProvider};
+use conclave_proto::tasks::apps::{AppLogin, AwsLogin, CiLogin, LoginProvider};
 use std::path::PathBuf;
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
-#[command(group(ArgGroup::new("platform").args(["kubernetes", "github", "gitlab", "approle"])))]
+#[command(group(ArgGroup::new("platform").args(["kubernetes", "github", "gitlab", "aws", "approle"])))]
 pub(super) struct LoginArgs {
     /// Log in as this Kubernetes service account
     #[arg(long, value_name = "NAMESPACE/ACCOUNT", value_parser = parse_service_account)]
@@ -19,6 +19,9 @@ pub(super) struct LoginArgs {
     /// Log in as a GitLab CI job of this project
     #[arg(long, value_name = "GROUP/NAME")]
     gitlab: Option<String>,
+    /// Log in as this IAM role or user
+    #[arg(long, value_name = "ARN")]
+    aws: Option<String>,
     /// Log in with a role ID and a secret ID
     #[arg(long)]
     approle: bool,
@@ -56,7 +59,25 @@ pub(super) struct LoginArgs {
     /// A token that may use its TokenReview API. Default: that of the nodes' pod, or each login's own
     #[arg(long, value_name = "FILE")]
     reviewer_token_file: Option<PathBuf>,
-    /// The path of the auth method, for a second cluster or issuer. Default: kubernetes, github-actions, gitlab or approle
+    /// Bind the IAM principal's unique ID, and fail if it cannot be looked up. Default: if the auth method has AWS credentials
+    #[arg(long)]
+    by_id: bool,
+    /// Bind the IAM principal's name, so that one that is created with that name later can also log in
+    #[arg(long, conflicts_with = "by_id")]
+    by_name: bool,
+    /// The server ID that AWS logins must sign, for the first AWS application. Default: conclave:CLUSTER_NAME
+    #[arg(long, value_name = "ID")]
+    aws_server_id: Option<String>,
+    /// An access key that may call iam:GetRole and iam:GetUser, for the first AWS application
+    #[arg(long, value_name = "ID")]
+    aws_access_key: Option<String>,
+    /// Read that key's secret from this file ("-" is standard input). Default: ask for it
+    #[arg(long, value_name = "FILE", requires = "aws_access_key")]
+    aws_secret_key_file: Option<PathBuf>,
+    /// One URL for STS and IAM instead of AWS's, for the first AWS application
+    #[arg(long, value_name = "URL")]
+    aws_endpoint: Option<String>,
+    /// The path of the auth method, for a second cluster or issuer. Default: kubernetes, github-actions, gitlab, aws or approle
     #[arg(long, value_name = "PATH")]
     pub(super) auth_path: Option<String>,
 }
@@ -82,7 +103,12 @@ impl LoginArgs {
                 service_account,
                 audience: self.audience.clone(),
             });
+        let aws = self.aws.clone().map(|principal_arn| AwsLogin {
+            principal_arn,
+            by_name: (self.by_name || self.by_id).then_some(self.by_name),
+        });
         Ok(kubernetes
+            .or(aws.map(AppLogin::Aws))
             .or(self.github.as_ref().map(ci_login).map(AppLogin::Github))
             .or(self.gitlab.as_ref().map(ci_login).map(AppLogin::Gitlab))
             .or(self.approle.then_some(AppLogin::Approle {})))
@@ -94,7 +120,18 @@ impl LoginArgs {
             &self.reviewer_token_file,
         );
         Ok(LoginProvider {
-            url: self.issuer.clone().or(self.kubernetes_host.clone()),
+            url: self
+                .issuer
+                .clone()
+                .or(self.kubernetes_host.clone())
+                .or(self.aws_endpoint.clone()),
+            server_id: self.aws_server_id.clone(),
+            access_key: self.aws_access_key.clone(),
+            secret_key: self
+                .aws_access_key
+                .as_ref()
+                .map(|_| read_secret(self.aws_secret_key_file.as_deref(), "Secret key"))
+                .transpose()?,
             ca: ca_file.map(|path| read_ca(path)).transpose()?,
             reviewer_token: token_file
                 .as_deref()
@@ -109,9 +146,15 @@ impl LoginArgs {
             "--github or --gitlab",
         );
         let kubernetes = (self.kubernetes.is_some(), "--kubernetes");
+        let aws = (self.aws.is_some(), "--aws");
         let either = (ci.0 || kubernetes.0, "--kubernetes, --github or --gitlab");
         for (option, is_given, (applies, platforms)) in [
             ("--repository-id", self.repository_id.is_some(), ci),
+            ("--by-id", self.by_id, aws),
+            ("--by-name", self.by_name, aws),
+            ("--aws-server-id", self.aws_server_id.is_some(), aws),
+            ("--aws-access-key", self.aws_access_key.is_some(), aws),
+            ("--aws-endpoint", self.aws_endpoint.is_some(), aws),
             ("--branch", self.branch.is_some(), ci),
             ("--environment", self.environment.is_some(), ci),
             ("--any-branch", self.any_branch, ci),
@@ -158,6 +201,8 @@ pub(super) fn describe(login: &AppLogin) -> String {
         } => format!("Kubernetes {namespace}/{service_account}"),
         AppLogin::Github(ci) => describe_ci("GitHub", ci),
         AppLogin::Gitlab(ci) => describe_ci("GitLab", ci),
+        AppLogin::Aws(aws) if aws.by_name == Some(true) => format!("AWS {}, by name", aws.principal_arn),
+        AppLogin::Aws(aws) => format!("AWS {}", aws.principal_arn),
         AppLogin::Approle {} => "AppRole".to_owned(),
     }
 }
@@ -166,7 +211,7 @@ pub(super) fn audience(login: &AppLogin) -> Option<String> {
     match login {
         AppLogin::Kubernetes { audience, .. } => audience.clone(),
         AppLogin::Github(ci) | AppLogin::Gitlab(ci) => ci.audience.clone(),
-        AppLogin::Approle {} => None,
+        AppLogin::Aws(_) | AppLogin::Approle {} => None,
     }
 }
 

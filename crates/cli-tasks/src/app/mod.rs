@@ -11,7 +11,10 @@ use crate::{
     report::{self, list_all, print_result, properties, query, run_task, state_name, status_text},
 };
 use clap::{ArgGroup, Args, Subcommand};
-use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
+use conclave_cli_connection::{
+    login::sign_aws_login,
+    vault::{NamespaceArgs, VaultSession},
+};
 use conclave_cli_io::{
     CliError,
     input::Confirmation,
@@ -19,7 +22,7 @@ use conclave_cli_io::{
 };
 use conclave_client::ClientError;
 use conclave_proto::tasks::{
-    Access, RemoveRequest,
+    Access, RemoveRequest, SecretText,
     apps::{
         self, AppCheck, AppDetails, AppLogin, AppRequest, AppResult, CheckRequest, SecretIdRequest,
         ShowAppRequest,
@@ -42,7 +45,7 @@ pub struct App {
 
 #[derive(Subcommand, Debug)]
 enum AppCommand {
-    /// Add an application that logs in from Kubernetes, GitHub Actions or GitLab CI, or with AppRole
+    /// Add an application that logs in from Kubernetes, GitHub Actions, GitLab CI or AWS, or with AppRole
     ///
     /// It prints the snippet that the application needs, and checks that its login can read.
     #[command(group(ArgGroup::new("prefixes").args(["read", "write"]).required(true).multiple(true)))]
@@ -81,6 +84,9 @@ enum AppCommand {
         /// Log in with the service account token, the CI job's token or the secret ID in this file ("-" is standard input)
         #[arg(long, value_name = "FILE", visible_alias = "secret-id-file")]
         jwt_file: Option<PathBuf>,
+        /// Log in with the AWS credentials that `conclave login --method aws` would use here
+        #[arg(long, conflicts_with = "jwt_file")]
+        aws: bool,
         #[command(flatten)]
         scope: NamespaceArgs,
     },
@@ -152,7 +158,9 @@ impl AppCommand {
         match self {
             Self::Add { access, options } => {
                 let missing = || {
-                    CliError::Usage("name its login: --kubernetes, --github, --gitlab or --approle".into())
+                    CliError::Usage(
+                        "name its login: --kubernetes, --github, --gitlab, --aws or --approle".into(),
+                    )
                 };
                 let login = options.login.login()?.ok_or_else(missing)?;
                 options
@@ -170,11 +178,14 @@ impl AppCommand {
             }
             Self::List { .. } => list(session, format).await,
             Self::Show { name, .. } => show(session, name, format).await,
-            Self::Check { name, jwt_file, .. } => {
-                let credential = jwt_file
-                    .as_deref()
-                    .map(|path| read_secret(Some(path), "Credential"))
-                    .transpose()?;
+            Self::Check {
+                name, jwt_file, aws, ..
+            } => {
+                let credential = match jwt_file {
+                    Some(path) => Some(read_secret(Some(path), "Credential")?),
+                    None if *aws => Some(signed_aws_login(session, name).await?),
+                    None => None,
+                };
                 let check: AppCheck = run_task(
                     session,
                     "apps/check",
@@ -278,6 +289,22 @@ async fn find(session: &VaultSession, name: &str) -> Result<AppDetails, CliError
     query(session, "apps/show", &request).await
 }
 
+/// Signs a login of the application with this host's AWS credentials.
+async fn signed_aws_login(session: &VaultSession, name: &str) -> Result<SecretText, CliError> {
+    let details = find(session, name).await?;
+    if !matches!(details.app.settings.login, AppLogin::Aws(_)) {
+        return Err(CliError::Usage(format!("{name} does not log in with AWS")));
+    }
+    let unreadable = || {
+        ClientError::Denied(
+            "the server ID is unknown, because you may not read the auth method's config/client".to_owned(),
+        )
+    };
+    let signing = details.aws_signing.ok_or_else(unreadable)?;
+    let login = sign_aws_login(name, signing.server_id.as_deref(), signing.region.as_deref());
+    login.await.map(SecretText)
+}
+
 async fn list(session: &VaultSession, format: Format) -> Result<(), CliError> {
     let apps: Vec<apps::App> = list_all(session, "apps/list").await?;
     let row = |app: &apps::App| {
@@ -322,6 +349,14 @@ fn describe(details: &AppDetails, secret_id: Option<String>) -> String {
         ("Access", describe_all(&settings.access)),
         ("Login", vec![login::describe(&settings.login)]),
         ("Audience", Vec::from_iter(login::audience(&settings.login))),
+        (
+            "Server ID",
+            details
+                .aws_signing
+                .iter()
+                .filter_map(|signing| signing.server_id.clone())
+                .collect(),
+        ),
         ("Role ID", Vec::from_iter(details.role_id.clone())),
         ("Secret ID", Vec::from_iter(secret_id)),
     ])

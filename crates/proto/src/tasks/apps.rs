@@ -11,7 +11,7 @@ pub struct AppRequest {
     pub name: String,
     pub access: Vec<Access>,
     pub login: AppLogin,
-    /// The path of the auth method. Default: `kubernetes`, `github-actions`, `gitlab` or `approle`.
+    /// The path of the auth method. Default: `kubernetes`, `github-actions`, `gitlab`, `aws` or `approle`.
     #[serde(default)]
     pub auth_path: Option<String>,
     /// Needed only if the auth method is not configured yet.
@@ -40,7 +40,29 @@ pub enum AppLogin {
     },
     Github(CiLogin),
     Gitlab(CiLogin),
+    Aws(AwsLogin),
     Approle {},
+}
+
+/// The IAM role or user that may log in.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct AwsLogin {
+    /// It has no wildcard.
+    pub principal_arn: String,
+    /// Whether to bind its name instead of its unique ID. Default: only if the auth method has no AWS credentials. Responses
+    /// always have it.
+    #[serde(default)]
+    pub by_name: Option<bool>,
+}
+
+/// What an AWS login must be signed for.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct AwsSigning {
+    /// The value of `X-Vault-AWS-IAM-Server-ID`. `None` if the auth method requires none.
+    pub server_id: Option<String>,
+    /// `None` for the global endpoint of STS.
+    pub region: Option<String>,
 }
 
 /// The jobs of GitHub Actions or GitLab CI that may log in. It needs `branch`, `environment` or `any_branch`.
@@ -66,12 +88,20 @@ pub struct CiLogin {
 #[serde(default, deny_unknown_fields)]
 pub struct LoginProvider {
     /// The Kubernetes API server; default: that of the nodes' pod. Or the issuer of CI tokens; default: that of github.com
-    /// or gitlab.com.
+    /// or gitlab.com. Or a custom endpoint of STS and IAM.
     pub url: Option<String>,
     /// Its CA in PEM. Default: that of the nodes' pod, or for CI the system's CAs.
     pub ca: Option<String>,
     /// The token with which the nodes call Kubernetes's TokenReview API. Default: that of the nodes' pod, or the login's own.
     pub reviewer_token: Option<SecretText>,
+    /// The server ID that AWS logins must sign. Default: `conclave:` and the cluster's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_id: Option<String>,
+    /// The ID of an AWS access key that may look up roles and users. Default: the nodes' identity, if they allow that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_key: Option<SecretText>,
 }
 
 /// An application's settings.
@@ -108,6 +138,9 @@ pub struct AppDetails {
     pub app: App,
     /// For AppRole, if the role exists and the caller may read this.
     pub role_id: Option<String>,
+    /// For AWS, if the caller may read the auth method's configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aws_signing: Option<AwsSigning>,
     pub snippets: Vec<Snippet>,
 }
 
@@ -169,7 +202,7 @@ pub struct SecretIdResult {
 #[serde(deny_unknown_fields)]
 pub struct CheckRequest {
     pub name: String,
-    /// A JWT or secret ID of the application, to log in with.
+    /// A JWT or secret ID of the application, to log in with. For AWS, the JSON of a signed login request.
     #[serde(default)]
     pub credential: Option<SecretText>,
 }

@@ -106,6 +106,18 @@ async fn log_in(
             role: &'a str,
             jwt: &'a SecretText,
         },
+        Aws {
+            role: &'a str,
+            #[serde(flatten)]
+            request: SignedRequest,
+        },
+    }
+    #[derive(Deserialize, Serialize)]
+    struct SignedRequest {
+        iam_http_request_method: String,
+        iam_request_url: SecretText,
+        iam_request_body: String,
+        iam_request_headers: SecretText,
     }
     #[derive(Deserialize)]
     struct Envelope {
@@ -123,6 +135,13 @@ async fn log_in(
                 secret_id: credential,
             },
             None => return Ok(Err(format!("the role {path} does not exist"))),
+        },
+        AppLogin::Aws(_) => Login::Aws {
+            role: name,
+            // serde's message is dropped because it can quote the credential.
+            request: serde_json::from_str(credential.as_str()).map_err(|_| {
+                TaskError::invalid("the credential of an AWS application is a JSON object with the four iam_ fields of a login, as strings")
+            })?,
         },
         _ => Login::Jwt {
             role: name,
@@ -206,6 +225,7 @@ async fn evaluate_policies(
     };
     let option = match settings.login {
         AppLogin::Approle {} => "",
+        AppLogin::Aws(_) => " --aws",
         _ => " --jwt-file FILE",
     };
     let summary = format!(

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `role` | validates how it logs in, and builds the role |
 //! | `provider` | the auth method and its configuration, which applications share |
+//! | `aws` | the same two for AWS |
 //! | `secret_ids` | AppRole's credentials |
 //! | `snippets` | what the application needs in order to use the role |
 //! | `check` | whether its login can read |
 
+mod aws;
 mod check;
 mod provider;
 mod role;
@@ -31,6 +33,7 @@ use conclave_proto::tasks::{
     apps::{App, AppDetails, AppLogin, AppRequest, AppResult, AppSettings, ShowAppRequest},
 };
 use futures::FutureExt;
+use provider::LoginNeeds;
 use snippets::SnippetContext;
 
 pub async fn add(api: Api, request: AppRequest) -> Result<AppResult, TaskError> {
@@ -69,8 +72,8 @@ pub async fn show(api: Api, request: ShowAppRequest) -> Result<AppDetails, TaskE
     };
     // What the caller may not read is left out of the snippets.
     let mut permissions = Permissions::default();
-    let (mut role_id, mut has_reviewer) = (None, true);
-    match app.settings.login {
+    let (mut role_id, mut needs) = (None, LoginNeeds::default());
+    match &app.settings.login {
         AppLogin::Approle {} => {
             let result = secret_ids::role_id(&api, &role_path(&app.name, &app.settings)).await;
             role_id = permissions.tolerate("", "read", result)?;
@@ -79,11 +82,21 @@ pub async fn show(api: Api, request: ShowAppRequest) -> Result<AppDetails, TaskE
             let config = permissions
                 .read(&api, &format!("auth/{}/config", app.settings.auth_path))
                 .await?;
-            has_reviewer = config.is_none_or(|config| provider::has_reviewer(&config, api.facts()));
+            needs = LoginNeeds::for_kubernetes(
+                config.is_none_or(|config| provider::has_reviewer(&config, api.facts())),
+            );
+        }
+        AppLogin::Aws(login) => {
+            let config = permissions
+                .read(&api, &aws::config_path(&app.settings.auth_path))
+                .await?;
+            if !permissions.has_denial() {
+                needs = LoginNeeds::for_aws(aws::signing(login, &config.unwrap_or_default()));
+            }
         }
         AppLogin::Github(_) | AppLogin::Gitlab(_) => {}
     }
-    let context = SnippetContext::new(&api, addresses, &kv_mounts, has_reviewer);
+    let context = SnippetContext::new(&api, addresses, &kv_mounts, needs);
     Ok(context.details(app, role_id))
 }
 
@@ -110,13 +123,13 @@ async fn write(api: &Api, request: AppRequest, expectation: Expectation) -> Resu
         .or(old_path)
         .unwrap_or_else(|| default_path.to_owned());
     let (access, kv_mounts) = access::resolve(api, &mut plan, &requested_access, &old_access).await?;
-    let settings = AppSettings {
+    let mut settings = AppSettings {
         access,
         login,
         auth_path,
     };
-    let has_reviewer = provider::plan(api, &mut plan, &settings, request.provider).await?;
-    for warning in role::warnings(&settings.login, has_reviewer) {
+    let needs = provider::plan(api, &mut plan, &mut settings, request.provider).await?;
+    for warning in role::warnings(&settings.login, !needs.reviews_own_token) {
         plan.warn(warning);
     }
     let path = role_path(&request.name, &settings);
@@ -161,7 +174,7 @@ async fn write(api: &Api, request: AppRequest, expectation: Expectation) -> Resu
             )),
         }
     }
-    let details = SnippetContext::new(api, addresses, &kv_mounts, has_reviewer).details(app, role_id);
+    let details = SnippetContext::new(api, addresses, &kv_mounts, needs).details(app, role_id);
     Ok(AppResult {
         report,
         details,

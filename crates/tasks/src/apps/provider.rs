@@ -1,6 +1,7 @@
 //! The auth method of an application, and its configuration. The first application creates them. Later ones share them, and
 //! must agree with them.
 
+use super::aws;
 use crate::{
     Api, TaskError,
     node::Facts,
@@ -11,11 +12,35 @@ use crate::{
         plan::Plan,
     },
 };
-use conclave_proto::tasks::apps::{AppLogin, AppSettings, LoginProvider};
+use conclave_proto::tasks::apps::{AppLogin, AppSettings, AwsSigning, LoginProvider};
 use serde_json::{Value, json};
 
 const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
 const GITLAB_ISSUER: &str = "https://gitlab.com";
+
+/// What a login needs because of its auth method's configuration.
+#[derive(Default)]
+pub(super) struct LoginNeeds {
+    /// Whether a Kubernetes login is reviewed with its own token.
+    pub(super) reviews_own_token: bool,
+    pub(super) aws_signing: Option<AwsSigning>,
+}
+
+impl LoginNeeds {
+    pub(super) fn for_kubernetes(has_reviewer: bool) -> Self {
+        Self {
+            reviews_own_token: !has_reviewer,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn for_aws(signing: AwsSigning) -> Self {
+        Self {
+            aws_signing: Some(signing),
+            ..Self::default()
+        }
+    }
+}
 
 pub(super) fn default_path(login: &AppLogin) -> &'static str {
     match login {
@@ -23,11 +48,13 @@ pub(super) fn default_path(login: &AppLogin) -> &'static str {
         // `github` is the usual path of Vault's method for personal access tokens.
         AppLogin::Github(_) => "github-actions",
         AppLogin::Gitlab(_) => "gitlab",
+        AppLogin::Aws(_) => "aws",
         AppLogin::Approle {} => "approle",
     }
 }
 
 pub(super) fn validate(login: &AppLogin, provider: &LoginProvider) -> Result<(), TaskError> {
+    aws::validate_provider(login, provider)?;
     let is_kubernetes = matches!(login, AppLogin::Kubernetes { .. });
     if provider.reviewer_token.is_some() && !is_kubernetes {
         return Err(TaskError::invalid("a reviewer token applies only to Kubernetes"));
@@ -59,24 +86,30 @@ pub(super) fn validate(login: &AppLogin, provider: &LoginProvider) -> Result<(),
     Ok(())
 }
 
-/// Plans what is missing. Returns false if Kubernetes logins are reviewed with their own token.
+/// Plans what is missing. Fills in the settings that depend on the auth method.
 pub(super) async fn plan(
     api: &Api,
     plan: &mut Plan,
-    settings: &AppSettings,
+    settings: &mut AppSettings,
     provider: LoginProvider,
-) -> Result<bool, TaskError> {
+) -> Result<LoginNeeds, TaskError> {
     let (kind, description, default_issuer) = match settings.login {
         AppLogin::Kubernetes { .. } => ("kubernetes", "Kubernetes service accounts", ""),
         AppLogin::Github(_) => ("jwt", "GitHub Actions", GITHUB_ISSUER),
         AppLogin::Gitlab(_) => ("jwt", "GitLab CI", GITLAB_ISSUER),
+        AppLogin::Aws(_) => ("aws", "IAM roles and users", ""),
         AppLogin::Approle {} => ("approle", "Applications with a secret ID", ""),
     };
     let mounts = AuthMounts::read(api, &mut plan.permissions).await?;
     let request = json!({ "type": kind, "description": description });
     let mount = mounts.use_or_enable(plan, &settings.auth_path, request, "--auth-path");
+    if let AppLogin::Aws(login) = &mut settings.login {
+        return aws::plan(api, plan, &mount, login, provider)
+            .await
+            .map(LoginNeeds::for_aws);
+    }
     if kind == "approle" {
-        return Ok(true);
+        return Ok(LoginNeeds::default());
     }
     let config = plan.permissions.read(api, &mount.config_path()).await?;
     match (config.filter(|_| mount.exists), kind) {
@@ -88,13 +121,18 @@ pub(super) async fn plan(
                 &provider,
                 ["kubernetes_host", "kubernetes_ca_cert"],
             );
-            Ok(has_reviewer(&config, api.facts()))
+            Ok(LoginNeeds::for_kubernetes(has_reviewer(&config, api.facts())))
         }
         (Some(config), _) => {
             check_issuer(plan, &mount, &config, &provider, default_issuer);
-            Ok(true)
+            Ok(LoginNeeds::default())
         }
-        (None, "kubernetes") => Ok(configure_kubernetes(plan, &mount, provider, api.facts())),
+        (None, "kubernetes") => Ok(LoginNeeds::for_kubernetes(configure_kubernetes(
+            plan,
+            &mount,
+            provider,
+            api.facts(),
+        ))),
         (None, _) => {
             let (issuer, ca) = (
                 provider.url.as_deref().unwrap_or(default_issuer),
@@ -106,7 +144,7 @@ pub(super) async fn plan(
             let data =
                 json!({ "oidc_discovery_url": issuer, "oidc_discovery_ca_pem": ca, "bound_issuer": issuer });
             configure(plan, &mount, data, None);
-            Ok(true)
+            Ok(LoginNeeds::default())
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Validates how an application logs in, and builds its role.
 
+use super::aws;
 use crate::{
     TaskError,
     node::Facts,
@@ -82,6 +83,7 @@ pub(super) fn check(login: &AppLogin) -> Result<(), TaskError> {
             "it must be OWNER/NAME",
         )),
         AppLogin::Github(ci) | AppLogin::Gitlab(ci) => check_ci(ci),
+        AppLogin::Aws(login) => aws::check(login),
         AppLogin::Approle {} => Ok(()),
     }
 }
@@ -159,6 +161,7 @@ pub(super) fn build(setup: &SetupName, path: String, login: &AppLogin) -> OwnedO
         }),
         AppLogin::Github(ci) => ci_role(ci, ("repository", "repository_id"), github_claims(ci)),
         AppLogin::Gitlab(ci) => ci_role(ci, ("project_path", "project_id"), gitlab_claims(ci)),
+        AppLogin::Aws(login) => aws::role(login),
         AppLogin::Approle {} => json!({ "bind_secret_id": true }),
     };
     data["token_policies"] = json!([setup.policy()]);

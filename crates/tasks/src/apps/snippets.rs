@@ -1,5 +1,6 @@
 //! The text that an application needs in order to log in and get its secrets with `conclave run`.
 
+use super::provider::LoginNeeds;
 use crate::{
     Api,
     setup::access::{self, KvMounts},
@@ -18,17 +19,16 @@ pub(super) struct SnippetContext<'a> {
     addresses: String,
     namespace: String,
     mounts: &'a KvMounts,
-    /// If false, a service account must be allowed to review its own token.
-    has_reviewer: bool,
+    needs: LoginNeeds,
 }
 
 impl<'a> SnippetContext<'a> {
-    pub(super) fn new(api: &Api, addresses: Vec<String>, mounts: &'a KvMounts, has_reviewer: bool) -> Self {
+    pub(super) fn new(api: &Api, addresses: Vec<String>, mounts: &'a KvMounts, needs: LoginNeeds) -> Self {
         Self {
             addresses: addresses.join(","),
             namespace: api.namespace().to_owned(),
             mounts,
-            has_reviewer,
+            needs,
         }
     }
 
@@ -40,13 +40,14 @@ impl<'a> SnippetContext<'a> {
                 audience,
             } => {
                 let mut snippets = vec![self.pod(&app, service_account, audience.as_deref())];
-                if !self.has_reviewer {
+                if self.needs.reviews_own_token {
                     snippets.push(review_binding(namespace, service_account));
                 }
                 snippets
             }
             AppLogin::Github(ci) => vec![self.github_job(&app, ci)],
             AppLogin::Gitlab(ci) => vec![self.gitlab_job(&app, ci)],
+            AppLogin::Aws(_) => vec![self.aws_command(&app)],
             AppLogin::Approle {} => vec![self.shell_command(&app, role_id.as_deref())],
         };
         let access = self.directories(&app);
@@ -62,6 +63,7 @@ impl<'a> SnippetContext<'a> {
         AppDetails {
             app,
             role_id,
+            aws_signing: self.needs.aws_signing.clone(),
             snippets,
         }
     }
@@ -93,7 +95,7 @@ impl<'a> SnippetContext<'a> {
         // A service outlasts its token, and the leases end with that. A CI job must not be restarted.
         let is_service = matches!(
             app.settings.login,
-            AppLogin::Approle {} | AppLogin::Kubernetes { .. }
+            AppLogin::Approle {} | AppLogin::Aws(_) | AppLogin::Kubernetes { .. }
         );
         if is_service && !roles.is_empty() {
             words.push("--watch".to_owned());
@@ -138,15 +140,38 @@ impl<'a> SnippetContext<'a> {
             "--secret-id-file",
             "secret-id",
         ];
-        let text = format!(
-            "export CONCLAVE_ADDRESSES={} CONCLAVE_CA=conclave-ca.pem\n{}\n",
-            shell_word(&self.addresses),
-            shell_line(&self.command(app, "approle", &options))
-        );
+        let text = self.shell_script(&self.command(app, "approle", &options));
         snippet(
             "Start it with the secret ID in the file secret-id, and the cluster's CA in conclave-ca.pem",
             "shell",
             text,
+        )
+    }
+
+    fn aws_command(&self, app: &App) -> Snippet {
+        let mut options = vec!["--role", app.name.as_str()];
+        let (server_id, region) = match &self.needs.aws_signing {
+            Some(signing) => (signing.server_id.as_deref(), signing.region.as_deref()),
+            None => (Some("SERVER_ID"), None),
+        };
+        options.extend(
+            server_id
+                .into_iter()
+                .flat_map(|server_id| ["--aws-server-id", server_id]),
+        );
+        options.extend(region.into_iter().flat_map(|region| ["--aws-region", region]));
+        snippet(
+            "Start it where it has its AWS credentials, with the cluster's CA in conclave-ca.pem",
+            "shell",
+            self.shell_script(&self.command(app, "aws", &options)),
+        )
+    }
+
+    fn shell_script(&self, command: &[String]) -> String {
+        format!(
+            "export CONCLAVE_ADDRESSES={} CONCLAVE_CA=conclave-ca.pem\n{}\n",
+            shell_word(&self.addresses),
+            shell_line(command)
         )
     }
 

@@ -46,7 +46,7 @@ pub(crate) async fn revoke_app_tokens(
         return Ok(());
     }
 
-    let mounts = ["approle", "kubernetes", "jwt", "oidc"].map(|kind| mounts.of_kind(kind));
+    let mounts = ["approle", "kubernetes", "jwt", "oidc", "aws"].map(|kind| mounts.of_kind(kind));
     let roles: TokenFilter = mounts
         .iter()
         .flatten()
