@@ -80,11 +80,15 @@ impl Moto {
             ("AssumeRolePolicyDocument", &trust_policy()),
         ];
         moto.iam("CreateRole", &parameters).await;
-        // The body is the number of further requests that need no authentication.
-        let mut request = curl(&format!("http://{address}/moto-api/reset-auth"));
-        request.args(["--header", "Content-Type: text/plain", "--data", "0"]);
-        assert!(request.output().await.expect("curl runs").status.success());
+        moto.set_unchecked_requests("0").await;
         Some(moto)
+    }
+
+    /// Sets the number of further requests that need no authentication.
+    pub(crate) async fn set_unchecked_requests(&self, count: &str) {
+        let mut request = curl(&format!("http://{}/moto-api/reset-auth", self.address));
+        request.args(["--header", "Content-Type: text/plain", "--data", count]);
+        assert!(request.output().await.expect("curl runs").status.success());
     }
 
     /// Creates a user with an inline policy and a key.

@@ -17,7 +17,7 @@ impl Moto {
         })
     }
 
-    /// Creates a role that may log in, and returns its ARN. `path` begins and ends with a slash.
+    /// Creates a role, and returns its ARN. `path` begins and ends with a slash.
     pub(crate) async fn create_role(&self, name: &str, path: &str) -> String {
         let trust = trust_policy();
         let parameters = [
@@ -26,15 +26,21 @@ impl Moto {
             ("AssumeRolePolicyDocument", &trust),
         ];
         let xml = self.iam("CreateRole", &parameters).await;
-        // Unlike AWS, moto requires a permission for this action.
-        let document = policy(&["sts:GetCallerIdentity"]);
-        let parameters = [
-            ("RoleName", name),
-            ("PolicyName", "test"),
-            ("PolicyDocument", &document),
-        ];
-        self.iam("PutRolePolicy", &parameters).await;
         elements(&xml, "Arn").remove(0)
+    }
+
+    /// Creates roles in another account, each with a path and the permission to read IAM.
+    pub(crate) async fn create_foreign_roles(&self, account: &str, roles: &[(&str, &str)]) {
+        self.set_unchecked_requests("inf").await;
+        let key = self.assume_role(&format!("arn:aws:iam::{account}:role/setup"), "setup").await;
+        let (trust, document) = (trust_policy(), policy(&["iam:GetRole", "iam:GetUser"]));
+        for (name, path) in roles {
+            let role = [("RoleName", *name), ("Path", path), ("AssumeRolePolicyDocument", &trust)];
+            self.call(&key, "CreateRole", &role).await.expect("the role is created");
+            let inline_policy = [("RoleName", *name), ("PolicyName", "read"), ("PolicyDocument", &document)];
+            self.call(&key, "PutRolePolicy", &inline_policy).await.expect("the policy is written");
+        }
+        self.set_unchecked_requests("0").await;
     }
 
     pub(crate) async fn assume_role(&self, arn: &str, session: &str) -> Key {
