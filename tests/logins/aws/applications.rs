@@ -14,7 +14,10 @@ use std::process::Output;
 fn run(cluster: &TestCluster, key: &Key, line: &str) -> Output {
     let mut command = cluster.command_as(None);
     command
-        .env("CONCLAVE_TOKEN", cluster.layout().root_token().expect("a root token"))
+        .env(
+            "CONCLAVE_TOKEN",
+            cluster.layout().root_token().expect("a root token"),
+        )
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("AWS_ACCESS_KEY_ID", &key.id)
         .env("AWS_SECRET_ACCESS_KEY", &key.secret)
@@ -29,7 +32,11 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
         return;
     };
     cluster.wait_until_serving().await;
-    let (root, web_arn, url) = (Vault::root(&cluster), moto.create_role("web", "/prod/").await, moto.url());
+    let (root, web_arn, url) = (
+        Vault::root(&cluster),
+        moto.create_role("web", "/prod/").await,
+        moto.url(),
+    );
     let web = moto.assume_role(&web_arn, "i-1").await;
     root.put("web/key", json!({"value": "s3cret"})).await;
     let succeed = |line: &str| -> Value {
@@ -38,7 +45,10 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
     };
     let fail = |key: &Key, line: &str, reason: &str| {
         let output = run(&cluster, key, line);
-        assert!(!output.status.success() && format!("{output:?}").contains(reason), "{line}: {output:?}");
+        assert!(
+            !output.status.success() && format!("{output:?}").contains(reason),
+            "{line}: {output:?}"
+        );
     };
     let read = async |path: &str| root.get(path).await.expect(200).json()["data"].take();
 
@@ -48,12 +58,21 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
     fail(&web, &add.replace("prod/web", "prod/*"), "without a wildcard");
     let result = succeed(&add);
     assert_eq!(result["app"]["login"]["by_name"], true);
-    assert!(result["warnings"].to_string().contains("bound to the name"), "{result}");
+    assert!(
+        result["warnings"].to_string().contains("bound to the name"),
+        "{result}"
+    );
     let server_id = text(&result["aws_signing"]["server_id"]);
     assert!(server_id.starts_with("conclave:"));
     let options = format!("--method aws --role web --aws-server-id {server_id} --prefix web/");
-    assert!(text(&result["snippets"][0]["text"]).contains(&options), "{result}");
-    let log_in = async |request: StsRequest| root.post("auth/aws/login", request.signed(&web).login("web")).await;
+    assert!(
+        text(&result["snippets"][0]["text"]).contains(&options),
+        "{result}"
+    );
+    let log_in = async |request: StsRequest| {
+        root.post("auth/aws/login", request.signed(&web).login("web"))
+            .await
+    };
     log_in(StsRequest::new()).await.expect(400);
     let session = async || {
         let login = log_in(StsRequest::new().with(SERVER_ID, server_id)).await;
@@ -64,20 +83,43 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
     first_session.get("secret/data/other").await.expect(403);
     assert_eq!(succeed("app check web --aws")["method"], "login");
     fail(&moto.administrator, "app check web --aws", "does not belong");
-    fail(&web, &format!("app add other --read web/ --aws {web_arn} --aws-server-id other"), "may rely on that");
+    fail(
+        &web,
+        &format!("app add other --read web/ --aws {web_arn} --aws-server-id other"),
+        "may rely on that",
+    );
 
     // With credentials, a repetition keeps the binding, and a new application gets the unique ID.
-    root.post("auth/aws/config/client", moto.client_config().await).await.expect(204);
+    root.post("auth/aws/config/client", moto.client_config().await)
+        .await
+        .expect(204);
     let steps = succeed(&add)["steps"].take();
-    assert!(steps.as_array().unwrap().iter().all(|step| step["outcome"] == "unchanged"), "{steps}");
-    let result = succeed(&format!("app add deploy --read web/ --aws {}", arn("role/deploy")));
-    assert_eq!((&result["app"]["login"]["by_name"], &result["warnings"]), (&json!(false), &json!([])));
+    assert!(
+        steps
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|step| step["outcome"] == "unchanged"),
+        "{steps}"
+    );
+    let result = succeed(&format!(
+        "app add deploy --read web/ --aws {}",
+        arn("role/deploy")
+    ));
+    assert_eq!(
+        (&result["app"]["login"]["by_name"], &result["warnings"]),
+        (&json!(false), &json!([]))
+    );
     succeed(&format!("app change web --aws {web_arn} --by-id"));
     assert!(read("auth/aws/role/web").await["bound_iam_principal_id"][0].is_string());
     first_session.get("secret/data/web/key").await.expect(403);
     let details = succeed("app show web");
     assert!(details.to_string().contains(r#""state":"complete""#), "{details}");
-    fail(&web, &format!("app change web --aws {web_arn} --by-name"), "add it again");
+    fail(
+        &web,
+        &format!("app change web --aws {web_arn} --by-name"),
+        "add it again",
+    );
 
     let second_session = session().await;
     succeed("app remove web --yes");
@@ -87,16 +129,29 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
     // The first application can bring the key.
     let (key, secret_file) = (&moto.administrator, cluster.path().join("secret-key"));
     std::fs::write(&secret_file, &key.secret).expect("the file is written");
-    let options = format!("--auth-path second --aws-access-key {} --aws-secret-key-file {}", key.id, secret_file.display());
+    let options = format!(
+        "--auth-path second --aws-access-key {} --aws-secret-key-file {}",
+        key.id,
+        secret_file.display()
+    );
     let result = succeed(&format!("{add} {options}"));
     assert_eq!(result["app"]["login"]["by_name"], false);
     assert!(!result.to_string().contains(&key.secret));
     assert_eq!(succeed("app check web --aws")["passed"], true);
 
     // A method that is in use without a configuration gets no server ID, which would lock its clients out.
-    root.post("sys/auth/used", json!({"type": "aws"})).await.expect(204);
-    root.post("auth/used/role/old", json!({"bound_iam_principal_arn": arn("*")})).await.expect(204);
-    let result = succeed(&format!("app add job --read web/ --aws {web_arn} --auth-path used"));
-    assert!(result["warnings"].to_string().contains("could replay"), "{result}");
+    root.post("sys/auth/used", json!({"type": "aws"}))
+        .await
+        .expect(204);
+    root.post("auth/used/role/old", json!({"bound_iam_principal_arn": arn("*")}))
+        .await
+        .expect(204);
+    let result = succeed(&format!(
+        "app add job --read web/ --aws {web_arn} --auth-path used"
+    ));
+    assert!(
+        result["warnings"].to_string().contains("could replay"),
+        "{result}"
+    );
     root.get("auth/used/config/client").await.expect(404);
 }

@@ -14,9 +14,14 @@ use tokio::process::Command;
 
 /// The path that an installation script prints. `None`: it failed.
 async fn install(script: &str) -> Option<PathBuf> {
-    let output = Command::new(repository().join("scripts").join(script)).output().await;
+    let output = Command::new(repository().join("scripts").join(script))
+        .output()
+        .await;
     let output = output.expect("the script runs");
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim_end().into())
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).trim_end().into())
 }
 
 /// A client that has this key, and no other source of credentials.
@@ -40,36 +45,62 @@ async fn the_vault_cli_hvac_and_botocore_log_in() {
     let Some((fixture, moto)) = Fixture::with_moto().await else {
         return;
     };
-    let (Some(vault), Some(moto_server)) = (install("install-vault-server").await, install("install-moto").await) else {
+    let (Some(vault), Some(moto_server)) = (
+        install("install-vault-server").await,
+        install("install-moto").await,
+    ) else {
         return skip("the Vault CLI is missing (scripts/install-vault-server)");
     };
-    let user = moto.create_user("Alice", &policy(&["sts:GetCallerIdentity"])).await;
+    let user = moto
+        .create_user("Alice", &policy(&["sts:GetCallerIdentity"]))
+        .await;
     let session = moto.assume_role(&arn("role/deploy"), "i-1").await;
-    fixture.write("config/client", json!({"iam_server_id_header_value": "ours"})).await;
+    fixture
+        .write("config/client", json!({"iam_server_id_header_value": "ours"}))
+        .await;
     for (name, resource) in [("alice", "user/Alice"), ("deploy", "role/deploy")] {
         let role = json!({"bound_iam_principal_arn": arn(resource), "token_policies": name});
         fixture.write(&format!("role/{name}"), role).await;
     }
     let vault_login = async |key: &Key, options: &[&str]| {
         let mut command = client(&fixture, &vault, key);
-        command.args(["login", "-no-store", "-format=json", "-method=aws"]).args(options);
+        command
+            .args(["login", "-no-store", "-format=json", "-method=aws"])
+            .args(options);
         command.output().await.expect("the Vault CLI runs")
     };
     for (key, options, name) in [
         (&user, &["header_value=ours"][..], "alice"),
-        (&session, &["header_value=ours", "role=deploy", "region=eu-west-1"], "deploy"),
+        (
+            &session,
+            &["header_value=ours", "role=deploy", "region=eu-west-1"],
+            "deploy",
+        ),
     ] {
         let output = assert_succeeded("vault login", &vault_login(key, options).await);
         let response: Value = serde_json::from_str(&output).expect("JSON");
-        assert_eq!(response["auth"]["policies"].as_array().map(|names| names.contains(&json!(name))), Some(true));
+        assert_eq!(
+            response["auth"]["policies"]
+                .as_array()
+                .map(|names| names.contains(&json!(name))),
+            Some(true)
+        );
     }
     let output = vault_login(&user, &["header_value=theirs"]).await;
-    assert!(String::from_utf8_lossy(&output.stderr).contains("signed for another server"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("signed for another server"),
+        "{output:?}"
+    );
 
     // moto's environment has botocore.
-    for (python, library) in [("python3".into(), "hvac"), (moto_server.with_file_name("python"), "botocore")] {
+    for (python, library) in [
+        ("python3".into(), "hvac"),
+        (moto_server.with_file_name("python"), "botocore"),
+    ] {
         let mut command = client(&fixture, python, &session);
-        command.arg(interop("vault-aws-login/login.py")).args([library, "deploy", "ours"]);
+        command
+            .arg(interop("vault-aws-login/login.py"))
+            .args([library, "deploy", "ours"]);
         let output = assert_succeeded(library, &command.output().await.expect("Python runs"));
         assert_eq!(output, "default deploy\n".repeat(2), "{library}");
     }
@@ -78,14 +109,22 @@ async fn the_vault_cli_hvac_and_botocore_log_in() {
     let (key, url) = (&moto.administrator, moto.url());
     let secret_file = fixture.cluster.path().join("secret-key");
     std::fs::write(&secret_file, &key.secret).expect("the file is written");
-    let config = format!("access_key={} secret_key=@{} iam_endpoint={url} sts_endpoint={url}", key.id, secret_file.display());
+    let config = format!(
+        "access_key={} secret_key=@{} iam_endpoint={url} sts_endpoint={url}",
+        key.id,
+        secret_file.display()
+    );
+    // The login runs only if the mount has the endpoint, because the page continues after a failure.
     let login = format!(
-        "AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} AWS_SESSION_TOKEN={} conclave run",
+        "conclave api read auth/aws/config/client | grep -F {url} > /dev/null && AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} AWS_SESSION_TOKEN={} conclave run",
         session.id,
         session.secret,
         session.token.unwrap_or_default()
     );
-    let replacements = [("access_key=AKIAIOSFODNN7EXAMPLE secret_key=@secret-key", &*config), ("conclave run", &login)];
+    let replacements = [
+        ("access_key=AKIAIOSFODNN7EXAMPLE secret_key=@secret-key", &*config),
+        ("conclave run", &login),
+    ];
     // Without these replacements, the examples would call AWS.
     let page = include_str!("../../../docs/aws-login.md");
     assert!(replacements.iter().all(|(text, _)| page.contains(text)));

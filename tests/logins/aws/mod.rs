@@ -4,18 +4,18 @@
 //! reach AWS or a metadata service.
 
 // The AWS engine's tests use the rest of it.
-#[allow(dead_code)]
-#[path = "../../databases/aws/moto.rs"]
-pub(crate) mod moto;
 mod applications;
 mod bindings;
 mod clients;
+#[allow(dead_code)]
+#[path = "../../databases/aws/moto.rs"]
+pub(crate) mod moto;
 mod principals;
 mod reference;
 mod requests;
 mod settings;
 pub(crate) mod signer;
-mod stub;
+pub(crate) mod stub;
 
 use conclave_testkit::{
     TestCluster,
@@ -39,7 +39,9 @@ impl Fixture {
         assert!(config["sts_endpoint"].is_string() && config["iam_endpoint"].is_string());
         cluster.wait_until_serving().await;
         let root = Vault::root(&cluster);
-        root.post("sys/auth/aws", json!({"type": "aws"})).await.expect(204);
+        root.post("sys/auth/aws", json!({"type": "aws"}))
+            .await
+            .expect(204);
         let fixture = Self { cluster, root };
         fixture.write("config/client", config).await;
         fixture
@@ -61,16 +63,27 @@ impl Fixture {
     }
 
     async fn read(&self, path: &str) -> Value {
-        self.root.get(&format!("auth/aws/{path}")).await.expect(200).json()["data"].take()
+        self.root
+            .get(&format!("auth/aws/{path}"))
+            .await
+            .expect(200)
+            .json()["data"]
+            .take()
     }
 
     async fn log_in(&self, body: Value) -> TestResponse {
-        send(self.root.without_token("POST", "auth/aws/login").body(body.to_string())).await
+        send(
+            self.root
+                .without_token("POST", "auth/aws/login")
+                .body(body.to_string()),
+        )
+        .await
     }
 
     /// A client with the token of a login that must have succeeded.
     fn session(&self, login: TestResponse) -> Vault {
-        self.root.with(text(&login.expect(200).json()["auth"]["client_token"]))
+        self.root
+            .with(text(&login.expect(200).json()["auth"]["client_token"]))
     }
 }
 
@@ -85,5 +98,9 @@ fn text(value: &Value) -> &str {
 #[track_caller]
 fn assert_error(response: TestResponse, status: u16, text: &str) {
     let body = response.text();
-    assert!(response.status == status && body.contains(text), "expected {status} {text}: {} {body}", response.status);
+    assert!(
+        response.status == status && body.contains(text),
+        "expected {status} {text}: {} {body}",
+        response.status
+    );
 }

@@ -32,13 +32,27 @@ impl Moto {
     /// Creates roles in another account, each with a path and the permission to read IAM.
     pub(crate) async fn create_foreign_roles(&self, account: &str, roles: &[(&str, &str)]) {
         self.set_unchecked_requests("inf").await;
-        let key = self.assume_role(&format!("arn:aws:iam::{account}:role/setup"), "setup").await;
+        let key = self
+            .assume_role(&format!("arn:aws:iam::{account}:role/setup"), "setup")
+            .await;
         let (trust, document) = (trust_policy(), policy(&["iam:GetRole", "iam:GetUser"]));
         for (name, path) in roles {
-            let role = [("RoleName", *name), ("Path", path), ("AssumeRolePolicyDocument", &trust)];
-            self.call(&key, "CreateRole", &role).await.expect("the role is created");
-            let inline_policy = [("RoleName", *name), ("PolicyName", "read"), ("PolicyDocument", &document)];
-            self.call(&key, "PutRolePolicy", &inline_policy).await.expect("the policy is written");
+            let role = [
+                ("RoleName", *name),
+                ("Path", path),
+                ("AssumeRolePolicyDocument", &trust),
+            ];
+            self.call(&key, "CreateRole", &role)
+                .await
+                .expect("the role is created");
+            let inline_policy = [
+                ("RoleName", *name),
+                ("PolicyName", "read"),
+                ("PolicyDocument", &document),
+            ];
+            self.call(&key, "PutRolePolicy", &inline_policy)
+                .await
+                .expect("the policy is written");
         }
         self.set_unchecked_requests("0").await;
     }

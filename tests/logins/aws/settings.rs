@@ -11,19 +11,55 @@ async fn settings_are_validated_and_guarded() {
     let web = arn("role/web");
     for (path, body, reason) in [
         ("role/a", json!({}), "at least one bound parameter"),
-        ("role/a", json!({"bound_iam_principal_arn": "*web*"}), "must begin with arn:"),
-        ("role/a", json!({"bound_iam_principal_arn": vec![&web; 257]}), "more than 256"),
-        ("role/a", json!({"bound_iam_principal_arn": web}), "no AWS credentials"),
-        ("role/a", json!({"auth_type": "ec2", "bound_ami_id": "ami-1"}), "ec2 auth type"),
-        ("role/a", json!({"bound_iam_principal_arn": web, "inferred_entity_type": "ec2_instance"}), "inferred EC2"),
-        ("role/a", json!({"bound_iam_principal_arn": web, "bound_account_id": "1"}), "bound_account_id"),
+        (
+            "role/a",
+            json!({"bound_iam_principal_arn": "*web*"}),
+            "must begin with arn:",
+        ),
+        (
+            "role/a",
+            json!({"bound_iam_principal_arn": vec![&web; 257]}),
+            "more than 256",
+        ),
+        (
+            "role/a",
+            json!({"bound_iam_principal_arn": web}),
+            "no AWS credentials",
+        ),
+        (
+            "role/a",
+            json!({"auth_type": "ec2", "bound_ami_id": "ami-1"}),
+            "ec2 auth type",
+        ),
+        (
+            "role/a",
+            json!({"bound_iam_principal_arn": web, "inferred_entity_type": "ec2_instance"}),
+            "inferred EC2",
+        ),
+        (
+            "role/a",
+            json!({"bound_iam_principal_arn": web, "bound_account_id": "1"}),
+            "bound_account_id",
+        ),
         ("role/a/tag", json!({}), "ec2 auth type"),
         ("config/tidy/roletag-denylist", json!({}), "ec2 auth type"),
-        ("config/client", json!({"allowed_sts_header_values": "Transfer-Encoding"}), "cannot be allowed"),
-        ("config/client", json!({"iam_server_id_header_value": "a\nb"}), "printable"),
+        (
+            "config/client",
+            json!({"allowed_sts_header_values": "Transfer-Encoding"}),
+            "cannot be allowed",
+        ),
+        (
+            "config/client",
+            json!({"iam_server_id_header_value": "a\nb"}),
+            "printable",
+        ),
         ("config/client", json!({"rotation_period": "1h"}), "not supported"),
         ("config/identity", json!({"iam_alias": "name"}), "iam_alias"),
-        ("config/identity", json!({"iam_metadata": "default,client_arn"}), "iam_metadata"),
+        (
+            "config/identity",
+            json!({"iam_metadata": "default,client_arn"}),
+            "iam_metadata",
+        ),
         ("config/sts/1", json!({"sts_role": web}), "12 digits"),
         ("config/sts/222222222222", json!({}), "missing sts role"),
     ] {
@@ -37,11 +73,19 @@ async fn settings_are_validated_and_guarded() {
     let rules = r#"path "auth/aws/*" { capabilities = ["create", "read", "update"] }"#;
     fixture.root.write_policy("writer", rules).await;
     let (writer, _) = fixture.root.create_token(json!({"policies": ["writer"]})).await;
-    let imported = json!({"bound_iam_principal_arn": web, "bound_iam_principal_id": "AROAWEB", "role_id": "id-1"});
-    assert_error(writer.post("auth/aws/role/web", imported.clone()).await, 400, "sudo");
+    let imported =
+        json!({"bound_iam_principal_arn": web, "bound_iam_principal_id": "AROAWEB", "role_id": "id-1"});
+    assert_error(
+        writer.post("auth/aws/role/web", imported.clone()).await,
+        400,
+        "sudo",
+    );
     fixture.write("role/web", imported).await;
     let role = fixture.read("role/web").await;
-    assert_eq!((&role["role_id"], &role["bound_iam_principal_id"]), (&json!("id-1"), &json!(["AROAWEB"])));
+    assert_eq!(
+        (&role["role_id"], &role["bound_iam_principal_id"]),
+        (&json!("id-1"), &json!(["AROAWEB"]))
+    );
     writer.post("auth/aws/role/web", role.clone()).await.expect(204);
     assert_eq!(fixture.read("role/web").await, role);
     for (body, reason) in [
@@ -54,11 +98,23 @@ async fn settings_are_validated_and_guarded() {
 
     // A writer cannot have the stored key sign requests for a server of their choice.
     assert_eq!(fixture.read("config/client").await["has_credentials"], false);
-    fixture.write("config/client", json!({"access_key": "AKIAEXAMPLE", "secret_key": "HIDDEN"})).await;
+    fixture
+        .write(
+            "config/client",
+            json!({"access_key": "AKIAEXAMPLE", "secret_key": "HIDDEN"}),
+        )
+        .await;
     let config = fixture.read("config/client").await;
-    assert!(config["has_credentials"] == true && !config.to_string().contains("HIDDEN"), "{config}");
+    assert!(
+        config["has_credentials"] == true && !config.to_string().contains("HIDDEN"),
+        "{config}"
+    );
     let other_endpoint = json!({"iam_endpoint": format!("{}/other", sts.url)});
-    assert_error(writer.post("auth/aws/config/client", other_endpoint).await, 400, "secret_key again");
+    assert_error(
+        writer.post("auth/aws/config/client", other_endpoint).await,
+        400,
+        "secret_key again",
+    );
     assert_eq!(sts.take_requests(), [""; 0]);
 
     fixture.root.delete("auth/aws/config/client").await.expect(204);

@@ -27,7 +27,9 @@ impl StsRequest {
             body: BODY.to_owned(),
             headers: BTreeMap::new(),
         };
-        request.with("host", "sts.amazonaws.com").with("content-type", "application/x-www-form-urlencoded; charset=utf-8")
+        request
+            .with("host", "sts.amazonaws.com")
+            .with("content-type", "application/x-www-form-urlencoded; charset=utf-8")
     }
 
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
@@ -43,14 +45,27 @@ impl StsRequest {
             self = self.with("x-amz-security-token", token);
         }
         let names = self.headers.keys().cloned().collect::<Vec<_>>().join(";");
-        let lines: Vec<String> = self.headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+        let lines: Vec<String> = self
+            .headers
+            .iter()
+            .map(|(name, value)| format!("{name}:{value}\n"))
+            .collect();
         let request = format!("POST\n/\n\n{}\n{names}\n{}", lines.concat(), sha256(&self.body));
         let scope = format!("{}/{}/sts/aws4_request", &time[..8], self.region);
         let message = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(&request));
-        let sign = |key: Vec<u8>, text: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec();
-        let signing_key = scope.split('/').fold(format!("AWS4{}", key.secret).into_bytes(), sign);
+        let sign = |key: Vec<u8>, text: &str| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes())
+                .as_ref()
+                .to_vec()
+        };
+        let signing_key = scope
+            .split('/')
+            .fold(format!("AWS4{}", key.secret).into_bytes(), sign);
         let signature = hex(&sign(signing_key, &message));
-        let header = format!("AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}", key.id);
+        let header = format!(
+            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
+            key.id
+        );
         self.with("authorization", &header)
     }
 

@@ -32,7 +32,10 @@ use futures::{FutureExt, future::LocalBoxFuture};
 use login::LoginArgs;
 use secret_id::SecretIdFile;
 use serde_json::json;
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
+
+/// How long a source of temporary AWS credentials may take.
+const AWS_CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connect an application: its access, and how it logs in
 ///
@@ -301,7 +304,12 @@ async fn signed_aws_login(session: &VaultSession, name: &str) -> Result<SecretTe
         )
     };
     let signing = details.aws_signing.ok_or_else(unreadable)?;
-    let login = sign_aws_login(name, signing.server_id.as_deref(), signing.region.as_deref());
+    let login = sign_aws_login(
+        name,
+        signing.server_id.as_deref(),
+        signing.region.as_deref(),
+        AWS_CREDENTIALS_TIMEOUT,
+    );
     login.await.map(SecretText)
 }
 
