@@ -1,0 +1,131 @@
+//! People, offboarding and reports, for LDAP logins and sign-ins to applications.
+
+use super::{Shell, assert_contains, ldap_login, one_node};
+use crate::ldap::server::{Directory, USER_DN};
+use conclave_testkit::{setec::send, vault::Vault};
+use serde_json::{Value, json};
+
+const CALLBACK: &str = "https://app.example/callback";
+
+/// Reads the client's secret with `token`, and signs in to the client with it.
+async fn sign_in(root: &Vault, token: &str) {
+    let user = root.with(token);
+    let client = user.get("identity/oidc/client/wiki").await.expect(200).json()["data"].take();
+    let request = json!({
+        "client_id": client["client_id"], "redirect_uri": CALLBACK, "response_type": "code", "scope": "openid", "state": "s",
+    });
+    let response = user
+        .post("identity/oidc/provider/default/authorize", request)
+        .await;
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let form = format!(
+        "grant_type=authorization_code&redirect_uri={CALLBACK}&code={}",
+        text(&response.expect(200).json()["code"])
+    );
+    let request = root
+        .without_token("POST", "identity/oidc/provider/default/token")
+        .basic_auth(text(&client["client_id"]), Some(text(&client["client_secret"])))
+        .header("content-type", "application/x-www-form-urlencoded");
+    send(request.body(form)).await.expect(200);
+}
+
+#[tokio::test]
+async fn offboarding_names_what_only_others_can_end() {
+    let ((cluster, root), mut directory) = tokio::join!(one_node(), Directory::start());
+    let (administrator, bob) = (Shell::administrator(&cluster), Shell::user(&cluster));
+    for path in ["ldap", "second"] {
+        root.post(&format!("sys/auth/{path}"), json!({"type": "ldap"}))
+            .await
+            .expect(204);
+        root.post(&format!("auth/{path}/config"), directory.config())
+            .await
+            .expect(204);
+    }
+    let rules = r#"path "secret/data/ops/*" { capabilities = ["read"] }
+                   path "identity/oidc/client/*" { capabilities = ["read"] }"#;
+    root.write_policy("ops", rules).await;
+    root.put("ops/key", json!({"value": "one"})).await;
+    for (path, body) in [
+        ("auth/ldap/groups/ops", json!({"policies": "ops"})),
+        ("auth/ldap/groups/admins", json!({"policies": "admins"})),
+        ("auth/ldap/users/bob", json!({"policies": "own"})),
+        (
+            "identity/oidc/key/fast",
+            json!({"algorithm": "ES256", "allowed_client_ids": ["*"]}),
+        ),
+        (
+            "identity/oidc/client/wiki",
+            json!({"key": "fast", "redirect_uris": [CALLBACK], "assignments": ["allow_all"]}),
+        ),
+    ] {
+        root.post(path, body).await.expect(204);
+    }
+    bob.text(&(ldap_login("bob") + " && conclave get ops/key --field value"))
+        .await;
+    let token = bob.run("conclave token print").await.stdout;
+    sign_in(&root, String::from_utf8_lossy(&token).trim()).await;
+
+    let person = administrator.json("conclave user show bob").await;
+    let policies = person["policies"].as_array().unwrap().iter();
+    let sources: Vec<_> = policies
+        .map(|policy| json!([policy["name"], policy["via"]]))
+        .collect();
+    assert_eq!(
+        json!(sources),
+        json!([
+            ["default", ["token"]],
+            ["ops", ["directory group ops"]],
+            ["own", ["user bob"]]
+        ])
+    );
+    assert_contains(
+        administrator.text("conclave report access ops/key").await,
+        &["group:ops", "auth/ldap/"],
+    );
+
+    let result = administrator.json("conclave user offboard bob --yes").await;
+    let remaining = result["remaining"].as_array().unwrap();
+    let advice = |name: &str| {
+        &remaining
+            .iter()
+            .find(|access| access["name"] == name)
+            .unwrap_or_else(|| panic!("{name}: {result}"))["advice"]
+    };
+    assert_contains(
+        advice("auth/ldap/"),
+        &["still has uid=bob", "Only the directory can end"],
+    );
+    assert_contains(advice("auth/ldap/users/bob"), &["conclave auth unmap"]);
+    assert_contains(advice("auth/second/"), &["would create a new person"]);
+    assert_contains(
+        advice("identity/oidc/client/wiki"),
+        &["only the application can end"],
+    );
+    assert_contains(
+        &result["rotate"],
+        &["secret/ops/key", "identity/oidc/client/wiki"],
+    );
+    assert_eq!(result["unknown"], json!([]));
+    bob.assert_fails(&ldap_login("BOB"), 4, "failed").await;
+
+    root.post("identity/oidc/client/wiki/rotate-secret", json!({}))
+        .await
+        .expect(204);
+    directory.modify(&format!("dn: uid=bob,{USER_DN}\nchangetype: delete\n"));
+    let result = administrator.json("conclave user offboard bob --dry-run").await;
+    assert_contains(&result["remaining"], &["no longer has bob"]);
+    assert!(!result["rotate"].to_string().contains("wiki"), "{result}");
+    let report = administrator.text("conclave report exposure user:bob").await;
+    assert_contains(
+        report,
+        &[
+            "has a new secret",
+            "only the application can end",
+            "report on: entity:",
+        ],
+    );
+
+    directory.stop();
+    let result = administrator.json("conclave user offboard bob --dry-run").await;
+    assert_contains(&result["unknown"], &["still has their account"]);
+}
