@@ -59,7 +59,6 @@ async fn each_source_of_keys_logs_in() {
     let sources = start_key_sources(&moto.assume_role(&role_arn, "i-1").await).await;
     let mut config = moto.client_config().await;
     config["iam_server_id_header_value"] = json!("prod");
-    config["use_sts_region_from_client"] = json!(true);
     let role = |arn: &str| json!({"bound_iam_principal_arn": arn, "token_policies": "app"});
     for (path, body) in [
         ("sys/auth/aws", json!({"type": "aws"})),
