@@ -8,10 +8,7 @@ use crate::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_api::ApiResponse;
 use conclave_catalog::registry::{Draft, Record, audit_description};
-use conclave_cluster::{
-    command::{MetadataRead, Operation},
-    model::Action,
-};
+use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::{plaintext, random::random_characters};
 use conclave_vault::{
@@ -108,7 +105,7 @@ pub(crate) async fn audited_read(
         };
         let mut command = AuditedCommand::new(call, &call.caller, vec![records.unchanged()])?;
         let detail = audit_description::<ClientSecret>(home, secret_name);
-        command.add(Action::Get, &detail, Operation::Look(MetadataRead::Other));
+        command.add_disclosure(&detail);
         command.propose(Action::Get).await?;
         let registry = call.app.operations.registry();
         let lookup = registry.lookup::<ClientSecret>(home, secret_name, call.deadline());
@@ -116,7 +113,12 @@ pub(crate) async fn audited_read(
         // Only the secret that the client had when the read was logged is returned.
         match secret.filter(|secret| Some(digest(&secret.0)) == client.secret_digest) {
             Some(secret) => Ok((client, Some(secret))),
-            None => Err(OperationError::Changing.into()),
+            None if resource::applied_records(call).await?.unchanged() != records.unchanged() => {
+                Err(OperationError::Changing.into())
+            }
+            None => Err(
+                OperationError::Damaged("an OIDC client's secret is missing; rotate it".to_owned()).into(),
+            ),
         }
     };
     retry_on_change(&call.app, attempt).await

@@ -3,7 +3,7 @@
 use conclave_api::AppState;
 use conclave_audit::{PlainRecord, Subject};
 use conclave_cluster::{
-    command::{Operation, Outcome, Precondition, Step, StepRejection},
+    command::{MetadataRead, Operation, Outcome, Precondition, Step, StepRejection},
     model::Action,
 };
 use conclave_seal::Keyring;
@@ -50,6 +50,12 @@ impl<'a> AuditedCommand<'a> {
         let mut step = entry.step_for(&self.app.cluster, &self.keyring, self.caller, action, operation);
         step.preconditions.append(&mut self.preconditions);
         self.steps.push(step);
+    }
+
+    /// Logs a secret read of a value that the identity mount stores.
+    pub(crate) fn add_disclosure(&mut self, detail: &str) {
+        let mount = self.keyring.store_name_key(&self.address.store());
+        self.add(Action::Get, detail, Operation::Look(MetadataRead::Store(mount)));
     }
 
     pub(crate) fn add_grant<T: LeaseContent>(

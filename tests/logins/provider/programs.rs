@@ -8,7 +8,7 @@ use conclave_testkit::{
 use std::process::Command;
 
 /// Runs a script of the repository, and returns what it prints.
-pub(super) fn install(script: &str) -> String {
+fn install(script: &str) -> String {
     let output = Command::new(repository().join("scripts").join(script)).output();
     assert_succeeded(script, &output.expect("the script runs"))
         .trim()

@@ -1,13 +1,10 @@
 //! Sends the same requests to a real Vault and to Conclave, and compares the responses.
 
-use super::{
-    fixture::{CALLBACK, CHALLENGE, VERIFIER, merged, text},
-    programs::install,
-};
+use super::fixture::{CALLBACK, CHALLENGE, VERIFIER, merged, text};
+use crate::real_vault::{ROOT_TOKEN, RealServer};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, loopback::unique_address, setec::send};
+use conclave_testkit::{TestCluster, setec::send};
 use serde_json::{Value, json};
-use std::process::Stdio;
 
 /// Members whose values are random or free text. Only their presence is compared.
 const VARYING: [&str; 11] = [
@@ -239,15 +236,7 @@ fn normalize(value: &mut Value) {
 #[ignore = "needs a real Vault: make references"]
 async fn a_real_vault_responds_alike() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let address = unique_address();
-    let _vault = tokio::process::Command::new(install("install-vault-server"))
-        .args(["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root"])
-        .arg(format!("-dev-listen-address={address}"))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("Vault starts");
+    let real_server = RealServer::start().await;
     let server = |http, address, root_token| Server {
         http,
         address,
@@ -262,21 +251,9 @@ async fn a_real_vault_responds_alike() {
     );
     let vault = server(
         reqwest::Client::builder().no_proxy().build().unwrap(),
-        format!("http://{address}"),
-        "root".to_owned(),
+        real_server.address.clone(),
+        ROOT_TOKEN.to_owned(),
     );
-    eventually("Vault serves its KV mount", TIMEOUT, async || {
-        let response = vault
-            .http
-            .get(format!("{}/v1/secret/config", vault.address))
-            .bearer_auth("root")
-            .send()
-            .await;
-        response
-            .and_then(reqwest::Response::error_for_status)
-            .map_err(|error| error.to_string())
-    })
-    .await;
     let (expected, actual) = (vault.run().await, conclave.run().await);
     let differences: Vec<_> = expected
         .iter()
