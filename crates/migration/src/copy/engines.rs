@@ -486,6 +486,8 @@ async fn store(
     };
     // An unknown field that has a value is among the differences.
     warnings.retain(|warning| !warning.contains("unrecognized parameters"));
+    // A CA's key is copied later, and has its own row in the report.
+    warnings.retain(|warning| !warning.starts_with("The default issuer has no key"));
     let stored = mount.stored_settings(url_path).await?.unwrap_or_default();
     let lost_names = differences(&fields, &stored).join(", ");
     let reason = format!("Conclave does not store the source's {lost_names}");

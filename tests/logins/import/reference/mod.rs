@@ -161,6 +161,8 @@ fn mask(value: &mut Value) {
             ("access_token" | "code" | "role_id" | "token" | "error_description", Value::String(_)) => {
                 *member = json!("a text")
             }
+            // OAuth's codes are compared, and the sentences of introspection are not.
+            ("error", Value::String(text)) if text.contains(' ') => *member = json!("a text"),
             ("client_id" | "client_secret", Value::String(text)) if !text.starts_with('$') => {
                 *member = json!(text.len())
             }
