@@ -85,6 +85,15 @@ async fn members_get_the_policies_of_their_teams() {
         report.contains("group:site-ops") && !report.contains("group:admins"),
         "{report}"
     );
+    fixture
+        .write("auth/github/map/users/hubot", json!({"value": "pager"}))
+        .await;
+    let report = fixture.cluster.succeed(&["--json", "report", "access", "pager"]);
+    let row = report.lines().find(|line| line.contains("user:hubot"));
+    assert!(
+        row.is_some_and(|row| row.contains(hubot["entity_id"].as_str().unwrap())),
+        "{report}"
+    );
     let holders = fixture
         .read("sys/internal/ui/policy-holders/personal")
         .await

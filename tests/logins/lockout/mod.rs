@@ -35,7 +35,7 @@ async fn log_in(root: &Vault, method: &str, name: &str, password: &str) -> u16 {
 }
 
 async fn locked_users(root: &Vault) -> Value {
-    read(root, "sys/locked-users").await["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"].take()
+    read(root, "sys/locked-users").await["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"].clone()
 }
 
 async fn unlock(root: &Vault, method: &str, name: &str) {

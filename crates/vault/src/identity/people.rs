@@ -62,6 +62,19 @@ impl<'a> People<'a> {
                 let person = person.unwrap_or_else(|| Person::of_user(mount, accessor, name));
                 Some(self.owner("person", person.id, person.name))
             }
+            // Only a user's mapping has an owner, and only once that user has logged in.
+            "ldap" | "github" => match name.strip_prefix("user:") {
+                Some(name) => {
+                    let person = self
+                        .find(EntityKey::Alias {
+                            mount_accessor: accessor,
+                            name,
+                        })
+                        .await?;
+                    person.map(|person| self.owner("person", person.id, person.name))
+                }
+                None => None,
+            },
             _ => self.application(accessor, name),
         })
     }

@@ -11,7 +11,7 @@ use conclave_api::AppState;
 use conclave_service::{
     leases::{IssuingRole, Lease, Token},
     mounts::{LocatedMount, Namespace},
-    operations::Caller,
+    operations::{Caller, OperationError},
 };
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -28,6 +28,14 @@ pub struct Recheck<'a> {
     pub role: &'a IssuingRole,
     /// What the login passed to [`issue_with_secret`](super::issue_with_secret). An imported token has none.
     pub secret: Option<&'a str>,
+    lease: &'a Lease<Token>,
+}
+
+impl Recheck<'_> {
+    /// Deletes the secret after the provider has rejected it, so that retries do not lock the account there.
+    pub async fn forget_secret(&self) -> Result<(), OperationError> {
+        renewal_secret::set(self.app, self.caller, &self.mounted.namespace.home, self.lease, None).await
+    }
 }
 
 /// What a login of the same user would give now.
@@ -58,6 +66,7 @@ pub(crate) async fn run(
         mounted: &mounted,
         token: &token.content,
         role,
+        lease: token,
         secret: secret.as_deref().map(String::as_str),
     })
     .await?;

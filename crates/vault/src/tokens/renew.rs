@@ -70,11 +70,10 @@ async fn renew(
     }
     let home = &namespace.home;
     let accessor = token.content.role.as_ref().map(|role| role.accessor.as_str());
+    // A recheck can take seconds, so the time is read afterwards.
+    let terms = current_ttl_settings(call, namespace, &token).await?;
     let (mount, now_ms) = MountTtls::current(app, namespace, accessor).await?;
-    let terms = TtlSettings {
-        mount,
-        ..current_ttl_settings(call, namespace, &token).await?
-    };
+    let terms = TtlSettings { mount, ..terms };
     let age = Duration::from_millis(now_ms.max(token.seen_ms).saturating_sub(token.made_ms));
     let lifetime = terms.for_renewal(increment, age);
     let lifetime = lifetime.map_err(|_| invalid("past the max TTL, cannot renew"))?;
