@@ -34,7 +34,14 @@ pub struct Recheck<'a> {
 impl Recheck<'_> {
     /// Deletes the secret after the provider has rejected it, so that retries do not lock the account there.
     pub async fn forget_secret(&self) -> Result<(), OperationError> {
-        renewal_secret::set(self.app, self.caller, &self.mounted.namespace.home, self.lease, None).await
+        renewal_secret::set(
+            self.app,
+            self.caller,
+            &self.mounted.namespace.home,
+            self.lease,
+            None,
+        )
+        .await
     }
 }
 
