@@ -73,10 +73,18 @@ pub(crate) fn recheck(recheck: Recheck<'_>) -> RecheckFuture<'_> {
                 .boxed()
         };
         let member = provider::call(app, mounted, caller, directory::TIMEOUT, authenticate).await?;
-        let member = member.map_err(|error| match error {
-            AuthenticationError::Other(error) => error,
-            _ => invalid("invalid credentials: the directory no longer accepts this user with the password of the login"),
-        })?;
+        let member = match member {
+            Ok(member) => member,
+            Err(AuthenticationError::Other(error)) => return Err(error),
+            Err(AuthenticationError::Rejected | AuthenticationError::LockedOut) => {
+                // Clients retry renewals, and binds with an old password would lock the account in the directory.
+                recheck.forget_secret().await?;
+                return Err(invalid(
+                    "invalid credentials: the directory no longer accepts this user with the password of the login; \
+                     log in again",
+                ));
+            }
+        };
         let permissions = Permissions::of(app, mounted, &config, &member).await?;
         Ok(Rechecked {
             parameters: permissions.parameters,

@@ -56,6 +56,20 @@ fn samba_tool(arguments: &[&str]) {
     );
 }
 
+/// The preset of the single sign-on task finds nested groups.
+fn check_single_sign_on(cluster: &TestCluster, files: &Path) {
+    fs::write(files.join("password"), PASSWORD).unwrap();
+    let run = |options: String| cluster.succeed(&format!("sso ldap {options}").split(' ').collect::<Vec<_>>());
+    let files = files.display();
+    run(format!(
+        "setup --preset active-directory --url ldaps://127.0.0.1 --directory-ca {files}/ca.pem \
+         --bind-dn conclave@example.test --bind-password-file {files}/password --user-dn DC=example,DC=test \
+         --group-dn DC=example,DC=test --admin-group staff"
+    ));
+    let result = run(format!("test --username ALICE --file {files}/password --json"));
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&result).unwrap()["is_administrator"], true, "{result}");
+}
+
 async fn check_logins(files: &Path) {
     let cluster = TestCluster::builder().nodes(1).launch();
     for arguments in [
@@ -81,6 +95,7 @@ async fn check_logins(files: &Path) {
     }
     cluster.wait_until_serving().await;
     let root = Vault::root(&cluster);
+    check_single_sign_on(&cluster, files);
     // A search from the domain's root also returns referrals to its other partitions.
     let base = json!({
         "url": "ldaps://127.0.0.1", "certificate": fs::read_to_string(files.join("ca.pem")).unwrap(),

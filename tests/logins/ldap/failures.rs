@@ -158,7 +158,7 @@ async fn a_production_node_does_not_connect_to_loopback() {
     let cluster = TestCluster::builder().nodes(1).production().start().await;
     let server = FaultyServer::start(b"", b"").await;
     let mount = Mount::enable(
-        &Vault::root(&cluster),
+        &Vault::with_token(&cluster, cluster.succeed(&["vault", "root-token"]).trim()),
         "ldap",
         json!({"url": server.url, "userdn": "dc=test"}),
     )

@@ -1,14 +1,10 @@
 //! The same requests to Conclave and to a real Vault 2.0, which use one directory.
 
-#[path = "../../product/vault_reference/server.rs"]
-#[allow(dead_code)]
-mod real;
-
 use super::{
     fixture::{Fixture, direct, escape, merged},
     server::{GROUP_DN, USER_DN},
 };
-use real::{ROOT_TOKEN, RealServer, send_as};
+use crate::real_vault::{ROOT_TOKEN, RealServer, send_as};
 use serde_json::{Value, json};
 
 /// Sends a request to both servers. Returns Vault's status and body, and Conclave's.
@@ -46,8 +42,12 @@ async fn settings_and_logins_are_as_in_vault() {
         }
     };
     let compare = async |path: &str| {
-        let [(real_status, expected), (status, mut actual)] =
+        let [(real_status, mut expected), (status, mut actual)] =
             send(&real, &fixture, "GET", path, &Value::Null).await;
+        // Vault's order of keys ignores case.
+        if let Some(Value::Array(keys)) = expected.pointer_mut("/data/keys") {
+            keys.sort_by_key(ToString::to_string);
+        }
         if let Some(data) = actual["data"].as_object_mut() {
             data.retain(|name, _| {
                 !["bindpass_set", "client_tls_key_set", "token_strictly_bind_ip"].contains(&name.as_str())

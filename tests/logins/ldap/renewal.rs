@@ -67,4 +67,10 @@ async fn a_renewal_follows_the_directory_at_any_node() {
     for auth in [&bob, &carol] {
         assert_error(&renew(&root, auth).await, 400, "invalid credentials");
     }
+    // Retries with the old password would trigger the directory's own lockout.
+    let binds = fixture.directory.log().matches("BIND dn=").count();
+    for node in 0..3 {
+        assert_error(&renew(&root.at(node), &bob).await, 400, "log in again");
+    }
+    assert_eq!(fixture.directory.log().matches("BIND dn=").count(), binds);
 }

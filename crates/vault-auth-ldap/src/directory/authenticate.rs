@@ -196,10 +196,10 @@ impl Session<'_> {
             return Ok(user);
         }
         // The user may be able to read attributes that the anonymous search could not.
-        match self.read_user(&user.dn, typed_name).await? {
-            UserSearch::Found(user) => Ok(user),
-            _ => Ok(user),
-        }
+        Ok(match self.read_user(&user.dn, typed_name).await? {
+            UserSearch::Found(user_with_more_attributes) => user_with_more_attributes,
+            UserSearch::NotFound | UserSearch::Ambiguous => user,
+        })
     }
 
     async fn bind_directly(
