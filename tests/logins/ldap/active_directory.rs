@@ -59,7 +59,8 @@ fn samba_tool(arguments: &[&str]) {
 /// The preset of the single sign-on task finds nested groups.
 fn check_single_sign_on(cluster: &TestCluster, files: &Path) {
     fs::write(files.join("password"), PASSWORD).unwrap();
-    let run = |options: String| cluster.succeed(&format!("sso ldap {options}").split(' ').collect::<Vec<_>>());
+    let run =
+        |options: String| cluster.succeed(&format!("sso ldap {options}").split(' ').collect::<Vec<_>>());
     let files = files.display();
     run(format!(
         "setup --preset active-directory --url ldaps://127.0.0.1 --directory-ca {files}/ca.pem \
@@ -67,7 +68,11 @@ fn check_single_sign_on(cluster: &TestCluster, files: &Path) {
          --group-dn DC=example,DC=test --admin-group staff"
     ));
     let result = run(format!("test --username ALICE --file {files}/password --json"));
-    assert_eq!(serde_json::from_str::<serde_json::Value>(&result).unwrap()["is_administrator"], true, "{result}");
+    assert_eq!(
+        serde_json::from_str::<serde_json::Value>(&result).unwrap()["is_administrator"],
+        true,
+        "{result}"
+    );
 }
 
 async fn check_logins(files: &Path) {

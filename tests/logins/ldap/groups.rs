@@ -45,6 +45,8 @@ async fn groups_are_complete_or_the_login_fails() {
             .collect()
     };
     fixture.directory.modify(&many_groups(0..20));
+    mount.configure(json!({"max_page_size": -1})).await;
+    assert_eq!(mount.read("config").await["max_page_size"], -1);
     mount.assert_fails("set max_page_size").await;
     mount.configure(json!({"max_page_size": 3})).await;
     for number in 0..20 {
@@ -56,6 +58,12 @@ async fn groups_are_complete_or_the_login_fails() {
             .await;
     }
     assert_eq!(mount.policies("alice").await.split(' ').count(), 23);
+    let names: Vec<_> = (0..1_024).map(|number| format!("cn: name {number}\n")).collect();
+    fixture.directory.modify(&format!(
+        "dn: cn=g0,{GROUP_DN}\nchangetype: modify\nadd: cn\n{}",
+        names.concat()
+    ));
+    mount.assert_fails("more than 1024 groups").await;
     mount.configure(json!({"use_token_groups": true})).await;
     mount.assert_fails("tokenGroups cannot be read").await;
     mount

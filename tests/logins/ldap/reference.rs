@@ -72,7 +72,7 @@ async fn settings_and_logins_are_as_in_vault() {
         json!({"userfilter": by_mail, "userattr": "sn", "username_as_alias": true, "connection_timeout": "5s"}),
         json!({"groupdn": USER_DN, "groupfilter": "(uid={{.Username}})", "groupattr": "memberOf", "use_pre111_group_cn_behavior": true}),
         json!({"url": directory.tls_url().to_uppercase(), "certificate": directory.ca_pem(), "tls_max_version": "tls13", "schema": "ad"}),
-        json!({"starttls": true, "insecure_tls": true, "case_sensitive_names": true}),
+        json!({"starttls": true, "insecure_tls": true, "case_sensitive_names": true, "max_page_size": -1}),
     ];
     for (index, fields) in variants.into_iter().enumerate() {
         let mount = format!("auth/ldap-{index}");

@@ -66,7 +66,8 @@ pub(crate) struct Config {
     pub(crate) searches_groups_anonymously: bool,
     pub(crate) uses_token_groups: bool,
     pub(crate) requires_uppercase_cn: bool,
-    pub(crate) page_size: u32,
+    /// Terraform sends -1 for no paging.
+    max_page_size: i32,
     dereference_aliases: String,
     pub(crate) parameters: TokenParameters,
     informational: Informational,
@@ -116,7 +117,7 @@ impl Default for Config {
             searches_groups_anonymously: false,
             uses_token_groups: false,
             requires_uppercase_cn: false,
-            page_size: 0,
+            max_page_size: 0,
             dereference_aliases: "never".to_owned(),
             parameters: TokenParameters::default(),
             informational: Informational {
@@ -177,6 +178,11 @@ impl Config {
 
     pub(crate) fn group_attribute(&self) -> &str {
         or_default(&self.group_attribute, DEFAULT_ATTRIBUTE)
+    }
+
+    /// The page size of the group search. 0 means no paging.
+    pub(crate) fn page_size(&self) -> u32 {
+        u32::try_from(self.max_page_size).unwrap_or(0)
     }
 
     /// The protocol's number for `dereference_aliases`.
@@ -282,12 +288,6 @@ impl Config {
             if !is_attribute_name(attribute) {
                 return Err(VaultError::field(field, "it is not the name of an attribute"));
             }
-        }
-        if i32::try_from(self.page_size).is_err() {
-            return Err(VaultError::field(
-                "max_page_size",
-                format!("it is above {}", i32::MAX),
-            ));
         }
         self.servers()?;
         self.check_filters()?;

@@ -5,7 +5,7 @@ use conclave_vault::{
     errors::VaultError,
     fields::{
         Fields, Kind, Setting, Table,
-        codec::{Codec, Count, Flag, Millis, Text},
+        codec::{Codec, Flag, Millis, Text},
         field, setting,
     },
 };
@@ -22,6 +22,24 @@ impl Codec for Credential {
 
     fn render(_: &Self) -> Value {
         Value::Null
+    }
+}
+
+/// An `i32`, which is the range of LDAP's integers.
+struct Integer;
+
+impl Codec for Integer {
+    type Stored = i32;
+
+    const KIND: Kind = Kind::Integer;
+
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<i32>, VaultError> {
+        let integer = fields.integer(name)?.map(i32::try_from).transpose();
+        integer.map_err(|_| VaultError::field(name, "it does not fit into 32 bits"))
+    }
+
+    fn render(stored_value: &i32) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -74,7 +92,7 @@ pub(super) const SETTINGS: Table<Config> = Table::new(&[
     setting!("use_token_groups", Flag, Config.uses_token_groups, "Active Directory: whether groups, including nested ones, come from tokenGroups instead of a search."),
     setting!("anonymous_group_search", Flag, Config.searches_groups_anonymously, "Whether groups are searched anonymously."),
     setting!("use_pre111_group_cn_behavior", Flag, Config.requires_uppercase_cn, "Whether a group's DN is shortened to its name only if it spells CN in uppercase."),
-    setting!("max_page_size", Count, Config.page_size, "The page size of the group search, for servers that limit results. 0 means no paging."),
+    setting!("max_page_size", Integer, Config.max_page_size, "The page size of the group search, for servers that limit results. 0 or less means no paging."),
     setting!("dereference_aliases", Text, Config.dereference_aliases, "When searches follow LDAP aliases.")
         .one_of(DEREFERENCE_MODES)
         .default_json(r#""never""#),

@@ -38,7 +38,7 @@ impl Session<'_> {
             [config.group_attribute()],
         );
         let search = Search {
-            page_size: config.page_size,
+            page_size: config.page_size(),
             ..self.search_of(&config.group_dn, Scope::Subtree, &filter, &attributes)
         };
         let (entries, outcome) = self.connection.search(&search).await?;
