@@ -1,7 +1,11 @@
 //! `conclave identity`. The manual's examples cover more of it.
 
 use super::{Oidc, text};
-use conclave_testkit::{TestCluster, programs::assert_succeeded, vault::Vault};
+use conclave_testkit::{
+    TestCluster,
+    programs::{assert_succeeded, examples::run_page},
+    vault::Vault,
+};
 use serde_json::{Value, json};
 use std::{fs, process::Output};
 
@@ -139,4 +143,10 @@ async fn the_cli_registers_a_client_for_a_group() {
     root.get("identity/oidc/assignment/client-grafana")
         .await
         .expect(404);
+}
+
+#[tokio::test]
+async fn the_examples_of_the_manual_work() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    run_page(&cluster, "docs/identity-tokens.md", &[]);
 }
