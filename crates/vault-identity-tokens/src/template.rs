@@ -160,9 +160,6 @@ impl Values<'_> {
         if let Some(offset) = selector.strip_prefix("time.now") {
             return self.time(offset);
         }
-        if let Some(selector) = selector.strip_prefix("identity.groups.") {
-            return self.group_value(selector);
-        }
         let (entity, groups) = (self.entity, self.groups.iter());
         let selector = selector.strip_prefix("identity.entity.")?;
         match (selector, selector.strip_prefix("aliases.")) {
@@ -197,23 +194,9 @@ impl Values<'_> {
             None => common_value(selector, &alias.id, &alias.name, &alias.metadata),
         }
     }
-
-    fn group_value(&self, selector: &str) -> Option<Value> {
-        let (kind, selector) = selector.split_once('.')?;
-        let (key, selector) = selector.split_once('.')?;
-        let group = match kind {
-            "ids" => self.groups.iter().find(|group| group.id == key),
-            "names" => self.groups.iter().find(|group| group.name == key),
-            _ => return None,
-        };
-        match group {
-            Some(group) => common_value(selector, &group.id, &group.name, &group.metadata),
-            None => common_value(selector, "", "", &BTreeMap::new()),
-        }
-    }
 }
 
-/// Resolves the selectors that entities, aliases and groups share.
+/// Resolves the selectors that entities and aliases share.
 fn common_value(selector: &str, id: &str, name: &str, metadata: &BTreeMap<String, String>) -> Option<Value> {
     match selector {
         "id" => Some(id.into()),
@@ -269,7 +252,6 @@ mod tests {
             ("identity.entity.groups.names", json!([])),
             ("identity.entity.aliases.none.name", json!("")),
             ("identity.entity.aliases.none.custom_metadata", json!({})),
-            ("identity.groups.names.none.id", json!("")),
             ("time.now", json!(10_000)),
             ("time.now.plus.1h", json!(13_600)),
             ("time.now.minus.1.5h", json!(4_600)),

@@ -17,7 +17,7 @@ CA = os.environ["VAULT_CACERT"]
 ALGORITHMS = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA"]
 TEMPLATE = """{
   "name": {{identity.entity.name}}, "metadata": {{identity.entity.metadata}}, "none": {{identity.entity.metadata.none}},
-  "groups": {{identity.entity.groups.names}}, "floor": {{identity.groups.names.staff.metadata.floor}},
+  "groups": {{identity.entity.groups.names}},
   "login": {"name": {{identity.entity.aliases.ACCESSOR.name}}, "other": {{identity.entity.aliases.none.metadata}} },
   "soon": {{time.now.plus.1h}}, "fixed": [1, "a"]
 }"""
@@ -54,6 +54,7 @@ REQUESTS: list[tuple[str, str, Any]] = [
     ("POST", "role/r", {"template": '{"nonce": 1}'}),
     ("POST", "role/r", {"template": "[1]"}),
     ("POST", "role/r", {"template": '{"a": "{{identity.entity.name}}"}'}),
+    ("POST", "role/r", {"template": '{"a": {{identity.groups.names.staff.id}} }'}),
     ("POST", "role/r", {"ttl": 7200}),
     ("GET", "role/r", None),
     ("LIST", "role", None),
@@ -84,7 +85,7 @@ def log_in_as_user(server: hvac.Client) -> tuple[hvac.Client, str]:
     entity_id = user.auth.userpass.login("ada", "password")["auth"]["entity_id"]
     identity = server.secrets.identity
     identity.update_entity(entity_id, name="ada-lovelace", metadata={"team": 'a "b" <c>'})
-    identity.create_or_update_group("staff", member_entity_ids=[entity_id], metadata={"floor": "3"})
+    identity.create_or_update_group("staff", member_entity_ids=[entity_id])
     return user, server.sys.list_auth_methods()["data"]["userpass/"]["accessor"]
 
 

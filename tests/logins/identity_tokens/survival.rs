@@ -18,7 +18,7 @@ async fn all_nodes_share_the_issuer_and_keys_and_none_signs_without_a_quorum() {
     at(leader).add_key_and_role("r").await;
     let user = at(leader).log_in().await;
     let user_at = |node: usize| User {
-        client: user.client.at(node),
+        client: root.at(node).with(user.client.token()),
         entity_id: user.entity_id.clone(),
         accessor: user.accessor.clone(),
     };
