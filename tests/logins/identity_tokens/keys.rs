@@ -149,6 +149,19 @@ async fn a_key_cannot_fail_its_roles_and_clients() {
         .post("identity/oidc/role/other", json!({}))
         .await
         .expect(204);
+    // A change of the algorithm takes two commands, but one use of the token.
+    let (limited, _) = root
+        .create_token(json!({"policies": ["editor"], "num_uses": 1}))
+        .await;
+    for status in [204, 403] {
+        limited
+            .post(
+                "identity/oidc/key/other",
+                json!({"name": "other", "algorithm": "EdDSA"}),
+            )
+            .await
+            .expect(status);
+    }
     editor.post("identity/oidc/key/new", json!({})).await.expect(403);
     editor
         .post("identity/oidc/role/Other", json!({"key": "other"}))

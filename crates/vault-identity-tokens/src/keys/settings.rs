@@ -76,6 +76,15 @@ pub(super) const SETTINGS: Table<KeySettings> = Table::new(&[
         KeySettings.allowed_client_ids,
         "The client IDs of the roles and clients that may sign with the key, or * for all. Empty: none."
     ),
+    // hvac sends it.
+    Setting::unstored(
+        field(
+            "name",
+            Kind::Text,
+            "A copy of the name in the path, which alone selects the key.",
+        )
+        .informational(),
+    ),
 ]);
 
 impl KeySettings {
