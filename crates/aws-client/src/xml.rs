@@ -111,7 +111,7 @@ fn missing(path: &str) -> AwsError {
 
 #[cfg(test)]
 mod tests {
-    use crate::*;
+    use super::*;
 
     #[test]
     fn text_is_unescaped_and_empty_elements_have_none() {

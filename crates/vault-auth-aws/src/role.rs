@@ -143,6 +143,10 @@ impl Role {
         });
         let mut role = old_role.clone();
         role.parameters.update(fields, &DEPRECATED_FIELDS)?;
+        // Vault sorts this method's policies if they are written under the deprecated name.
+        if fields.has("policies") && !fields.has("token_policies") {
+            role.parameters.policies.sort_unstable();
+        }
         SETTINGS.update(&mut role, fields)?;
         if existing_role.is_some() && old_role.resolves_unique_ids && !role.resolves_unique_ids {
             return Err(invalid(

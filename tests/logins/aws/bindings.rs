@@ -101,7 +101,7 @@ async fn wildcards_match_the_path_in_the_right_account(fixture: &Fixture, moto: 
     moto.create_foreign_roles(OTHER_ACCOUNT, &[("web", "/test/"), ("reader", "/")])
         .await;
     let foreign_arn = |resource: &str| format!("arn:aws:iam::{OTHER_ACCOUNT}:{resource}");
-    let foreign_web = moto.assume_role(&foreign_arn("role/web"), "i-2").await;
+    let foreign_web = moto.assume_role(&foreign_arn("role/test/web"), "i-2").await;
     let statuses = async |pattern: &str| {
         fixture.write("role/pattern", bound_to(pattern)).await;
         let mut statuses = Vec::new();

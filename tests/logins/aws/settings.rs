@@ -1,6 +1,9 @@
 //! The settings of a mount and of its roles, and who may change them.
 
-use super::{Fixture, arn, assert_error, stub::StubSts};
+use super::{
+    Fixture, arn, assert_error,
+    stub::{StubSts, http_response},
+};
 use conclave_testkit::TestCluster;
 use serde_json::json;
 
@@ -116,6 +119,28 @@ async fn settings_are_validated_and_guarded() {
         "secret_key again",
     );
     assert_eq!(sts.take_requests(), [""; 0]);
+
+    // A lookup that fails stores nothing.
+    sts.respond_with(http_response("503 Unavailable", ""));
+    fixture
+        .write(
+            "config/client",
+            json!({"max_retries": 1, "sts_region": "cn-northwest-1"}),
+        )
+        .await;
+    assert_error(
+        fixture
+            .post("role/new", json!({"bound_iam_principal_arn": web}))
+            .await,
+        424,
+        "GetRole",
+    );
+    let requests = sts.take_requests();
+    assert!(
+        requests.len() == 2 && requests[0].contains("/cn-north-1/iam/"),
+        "{requests:?}"
+    );
+    fixture.root.get("auth/aws/role/new").await.expect(404);
 
     fixture.root.delete("auth/aws/config/client").await.expect(204);
     fixture.root.get("auth/aws/config/client").await.expect(404);

@@ -1,5 +1,6 @@
 //! An STS that verifies nothing. It records requests, and gives the responses that moto cannot.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::loopback::unique_address;
 use serde_json::{Value, json};
 use std::{
@@ -58,6 +59,21 @@ impl StubSts {
     pub(crate) fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.state.lock().unwrap().requests)
     }
+}
+
+/// A login that only this server accepts, because its signature is made up.
+// For the tests of the settings that all auth methods share, which include this file.
+#[allow(dead_code)]
+pub(crate) fn made_up_login(role: &str) -> Value {
+    let authorization =
+        "AWS4-HMAC-SHA256 Credential=A/20270101/us-east-1/sts/aws4_request, SignedHeaders=host, Signature=0";
+    json!({
+        "role": role,
+        "iam_http_request_method": "POST",
+        "iam_request_url": STANDARD.encode("https://sts.amazonaws.com/"),
+        "iam_request_body": STANDARD.encode("Action=GetCallerIdentity&Version=2011-06-15"),
+        "iam_request_headers": {"Authorization": authorization, "Content-Type": "application/x-www-form-urlencoded"},
+    })
 }
 
 /// `status` can be followed by headers.
