@@ -16,7 +16,7 @@ async fn ldap_mappings_and_lockout_apply_to_logins() {
         .await;
     root.post("auth/ldap/config", directory.config())
         .await
-        .expect(204);
+        .expect(200);
     root.post("auth/ldap/users/carol", json!({"groups": "site ops"}))
         .await
         .expect(204);

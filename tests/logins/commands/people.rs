@@ -39,9 +39,10 @@ async fn offboarding_names_what_only_others_can_end() {
             .expect(204);
         root.post(&format!("auth/{path}/config"), directory.config())
             .await
-            .expect(204);
+            .expect(200);
     }
     let rules = r#"path "secret/data/ops/*" { capabilities = ["read"] }
+                   path "auth/second/config" { capabilities = ["update"] }
                    path "identity/oidc/client/*" { capabilities = ["read"] }"#;
     root.write_policy("ops", rules).await;
     root.put("ops/key", json!({"value": "one"})).await;
@@ -61,6 +62,8 @@ async fn offboarding_names_what_only_others_can_end() {
         root.post(path, body).await.expect(204);
     }
     bob.text(&(ldap_login("bob") + " && conclave get ops/key --field value"))
+        .await;
+    bob.text("conclave api write auth/second/config token_ttl=1h")
         .await;
     let token = bob.run("conclave token print").await.stdout;
     sign_in(&root, String::from_utf8_lossy(&token).trim()).await;
@@ -105,7 +108,9 @@ async fn offboarding_names_what_only_others_can_end() {
         &result["rotate"],
         &["secret/ops/key", "identity/oidc/client/wiki"],
     );
-    assert_eq!(result["unknown"], json!([]));
+    assert_contains(&result["remaining"], &["may know its bind password"]);
+    // The only gap is that change.
+    assert_eq!(result["unknown"].as_array().unwrap().len(), 1, "{result}");
     bob.assert_fails(&ldap_login("BOB"), 4, "failed").await;
 
     root.post("identity/oidc/client/wiki/rotate-secret", json!({}))

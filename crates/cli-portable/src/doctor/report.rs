@@ -211,10 +211,15 @@ impl Report {
     pub(super) fn finish(mut self, format: Format) -> Result<(), CliError> {
         let mut failed_checks = Vec::new();
         for (check, name) in CHECKS {
-            // The recovery test runs only on request, and most clusters have no audit device, transit key or database.
+            // The recovery test runs only on request, and most clusters have no audit device, transit key, database or directory.
             if !matches!(
                 check,
-                Check::Recovery | Check::Audit | Check::Keys | Check::Effects
+                Check::Recovery
+                    | Check::Audit
+                    | Check::Keys
+                    | Check::Effects
+                    | Check::Logins
+                    | Check::Identity
             ) {
                 self.conclude(Finding::skip(check, "could not be checked"));
             }

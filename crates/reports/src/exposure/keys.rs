@@ -27,7 +27,9 @@ pub fn is_ca_store(store: &StoreName) -> bool {
 
 /// Whether a store's keys are the credentials with which an engine logs in at its target.
 fn is_connection_store(store: &StoreName) -> bool {
-    matches!(store.as_str().split_once('_'), Some(("database" | "aws", _)))
+    ["database_", "aws_", "auth_aws_"]
+        .iter()
+        .any(|prefix| store.as_str().starts_with(prefix))
 }
 
 /// Whether the caller of an entry about a key version may have its material.

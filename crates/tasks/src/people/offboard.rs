@@ -205,6 +205,7 @@ async fn finish(
         |(id, reason): (String, String)| format!("Revoking {id} failed: {}.", reason.trim_end_matches('.'));
     let mut remaining = remaining::find(inquiry, account).await?;
     remaining.extend(remaining::sign_ins(rows.as_deref().unwrap_or_default()));
+    remaining.extend(remaining::bind_passwords(rows.as_deref().unwrap_or_default()));
     remaining.extend(dynamic_credentials::remaining(
         inquiry,
         rows.as_deref().unwrap_or_default(),

@@ -76,6 +76,27 @@ pub(super) fn sign_ins(rows: &[ExposureRow]) -> impl Iterator<Item = RemainingAc
     clients.map(|path| item(RemainingKind::External, path, advice))
 }
 
+/// The LDAP methods whose configuration they wrote. The audit log does not tell whether that included the bind password.
+pub(super) fn bind_passwords(rows: &[ExposureRow]) -> impl Iterator<Item = RemainingAccess> {
+    let advice = "They wrote its configuration, so they may know its bind password. Change that in the directory and here; `conclave auth list` shows the accessor's path.";
+    let writes = rows
+        .iter()
+        .filter(|row| row.kind == ExposureKind::Change && row.action == "put" && row.version.is_none());
+    let records = writes.filter_map(|row| {
+        row.detail
+            .as_deref()?
+            .strip_prefix("ldap config ")?
+            .split_once('/')
+    });
+    records.map(|(accessor, _)| {
+        item(
+            RemainingKind::External,
+            &format!("the LDAP method {accessor}"),
+            advice,
+        )
+    })
+}
+
 pub(super) fn item(kind: RemainingKind, name: &str, advice: &str) -> RemainingAccess {
     RemainingAccess {
         kind,
