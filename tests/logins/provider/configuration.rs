@@ -159,11 +159,7 @@ async fn wrong_settings_change_nothing(root: &Vault) {
             json!({}),
             "a public client has no secret",
         ),
-        (
-            "key/short",
-            json!({"verification_ttl": "30m"}),
-            "verification_ttl",
-        ),
+        ("key/short", json!({"verification_ttl": "30m"}), "clients: app"),
         ("assignment/allow_all", json!({}), "not allowed"),
         ("scope/openid", json!({}), "reserved"),
         ("scope/new", json!({"template": r#"{"sub": "a"}"#}), "sub"),
