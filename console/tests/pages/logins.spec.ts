@@ -123,7 +123,7 @@ test("LDAP is set up and checked, and its users log in, are locked out and are t
     await button(login, "Log in").click();
   }
   await tryPassword("wrong");
-  await expect(login.getByRole("alert")).toContainText("The username or password is wrong");
+  await expect(login.getByRole("alert")).toContainText("Invalid credentials");
   await tryPassword("alice-password");
   await expect(login.getByRole("alert")).toContainText("may be locked after too many failed logins");
   await page.reload();
@@ -210,7 +210,7 @@ test("an AWS application is connected, and edits keep its role and the stored ke
   await cluster.vault(`${namespace}/sys/mounts/secret`, { type: "kv-v2" });
   await logIn(page, cluster, "root", `/applications/new?namespace=${namespace}`);
   await field(page, "Name").fill("web");
-  await page.getByLabel(/^Directory of/).fill("web/");
+  await field(page, "directory 1").fill("web/");
   await page.getByRole("radio", { name: /^AWS/ }).check();
   await field(page, "IAM role or user").fill(arn);
   await page.getByLabel("Recognize it by").selectOption({ label: "Its name" });

@@ -131,3 +131,31 @@ test("entries about an account name it", () => {
     expect(words({ store: "database_1", path: "database/", detail })).toBe(expected);
   }
 });
+
+test("entries about directories, AWS logins, identity tokens and OIDC clients", () => {
+  const key = { secret: "web/e18d23c87de19c3b", store: "identity_0", path: "identity/web/e18d23c87de19c3b" };
+  const client = { secret: "config/client", store: "auth_aws_1", path: "auth/aws/config/client/a9f6c51828261687" };
+  const signed = "identity token signed for entity 6ef6 with role billing (audience billing, TTL 15m0s)";
+  const namespace = " in eu~f87bd135-0f23-4f32-8acb-58b6505dce0a";
+  const cases: [Partial<AuditEntry>, string][] = [
+    [{ action: "put", detail: "ldap group auth_ldap_1/a/b" }, "saved the mapping of the LDAP group a/b"],
+    [{ action: "info", detail: "ldap directory auth_ldap_1/users/alice" }, "looked up alice in an LDAP directory"],
+    [
+      { action: "delete", detail: "github team mapping auth_github_1/web" },
+      "deleted the mapping of the GitHub team web",
+    ],
+    [{ ...client, action: "put", detail: "AWS configuration written" }, "saved the AWS client settings of auth/aws/"],
+    [{ ...key, action: "use", detail: signed }, "got an identity token of the role billing (for 6ef6)"],
+    [{ ...key, action: "put", version: 3, detail: "key rotated" }, "rotated the key identity/web (version 3)"],
+    [
+      { action: "get", detail: `secret of oidc client wiki${namespace}` },
+      "read the secret of the OIDC client wiki (in eu)",
+    ],
+    [{ action: "login", detail: "ada signed in to oidc client wiki" }, "completed a sign-in to wiki (for ada)"],
+    [
+      { action: "grant", outcome: "denied", detail: "sign-in to oidc client wiki" },
+      "tried to start signing in to wiki",
+    ],
+  ];
+  for (const [fields, expected] of cases) expect(words(fields)).toBe(expected);
+});

@@ -319,7 +319,7 @@ function TuneDialog({ mount }: { mount: Mount }) {
       path={path}
       read={async (signal) => ({ listing_visibility: "hidden", ...(await readSettings(path, namespace, signal)) })}
       common={[
-        { name: "description", description: /\(conclave \w+\)$/.test(mount.description) ? MARKER_HINT : undefined },
+        { name: "description", description: /\(conclave [\w ]+\)$/.test(mount.description) ? MARKER_HINT : undefined },
         !isTokenMethod(mount) && {
           name: "listing_visibility",
           label: "On the login page",

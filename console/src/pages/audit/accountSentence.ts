@@ -1,4 +1,4 @@
-// Describes the audit entries about the accounts that database and AWS mounts create.
+// Describes the audit entries about the accounts that database and AWS mounts create, and that AWS logins use.
 
 import { type AuditEntry, entryPath } from "./entry";
 import type { Phrase } from "./sentence";
@@ -21,8 +21,24 @@ const DETAIL = new RegExp(
   "s",
 );
 
+const CLIENT_VERBS: Record<string, string> = {
+  info: "read",
+  put: "save",
+  configure: "change",
+  delete: "delete",
+  use: "use",
+};
+
+/** An AWS auth method stores its client settings as a key. */
+function describeClientEntry(entry: AuditEntry): Phrase | undefined {
+  const [verb, mount] = [CLIENT_VERBS[entry.action], /^(.+\/)config\/client\b/s.exec(entry.path ?? "")?.[1]];
+  if (!verb || !mount) return undefined;
+  return [`${verb} the AWS client settings of #`, mount, entry.detail?.replace(/^AWS configuration written$/, "")];
+}
+
 /** `undefined` if the entry is about something else. */
 export function describeAccountEntry(entry: AuditEntry): Phrase | undefined {
+  if (/(^|\/)auth_aws_[^/]*$/.test(entry.store ?? "")) return describeClientEntry(entry);
   if (!/(^|\/)(database|aws)_[^/]*$/.test(entry.store ?? "")) return undefined;
   const [, verb = "", noun, name, rest] = DETAIL.exec(entry.detail ?? "") ?? [];
   if (!name) return undefined;

@@ -153,7 +153,8 @@ const OBJECTS: Rule[] = [
   [/^github team mapping [^/]*\/(.+)/s, "the mapping of the GitHub team #"],
   [/^github user mapping [^/]*\/(.+)/s, "the mapping of the GitHub user #"],
   [/^identity token role [^/]*\/(.+)/s, "the identity token role #"],
-  [/^users of identity key [^/]*\/(.+)/s, "the roles and clients of the signing key #"],
+  [/^users of identity key (.+)/s, "the roles and clients of the signing key #"],
+  [/^identity key (.+)/s, "the signing key #"],
   [/^identity token issuer|^default issuer address/, "the issuer of identity tokens"],
   [/^oidc client (.+)/s, "the OIDC client #"],
   [/^oidc provider (.+)/s, "the OIDC provider #"],
@@ -229,6 +230,8 @@ const VERBS: Record<string, string> = {
 
 /** Details that say by themselves what was done, whatever the action. */
 const EVENTS: Rule[] = [
+  [/^ldap directory [^/]*\/users\/(.+)/s, "look up # in an LDAP directory"],
+  [/^ldap directory /, "check an LDAP directory"],
   [/^a search of all mounts$/, "search for secrets"],
   [/^(?:over the rate|a request over a vault quota)$/, "send requests above a rate limit"],
   [/^over the records of a day$/, "send requests above the daily audit budget"],

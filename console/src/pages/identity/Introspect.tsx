@@ -5,6 +5,7 @@ import { vault } from "../../api/client";
 import { ApiError } from "../../api/errors";
 import { Banner, Button, Card, Cli, ErrorBanner, Field, Input } from "../../components";
 import { useAction } from "../../lib/hooks";
+import { option } from "../../lib/shell";
 import { useScope } from "../access/scope";
 import { Form } from "../tasks/TaskFlow";
 import { Sentence } from "../tasks/text";
@@ -40,11 +41,7 @@ export function Introspect() {
       <Card
         title="Introspect a token"
         description="Checks an identity token's signature and expiry, and that its entity is still enabled."
-        footer={
-          <Cli
-            command={command("api write", ROUTES.introspect, "token=@token.txt", !!audience && `client_id=${audience}`)}
-          />
-        }
+        footer={<Cli command={command("identity verify", option("--audience", audience), ["--file", "FILE"])} />}
       >
         <div class="check-form">
           <Field label="Identity token">

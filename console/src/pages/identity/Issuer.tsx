@@ -27,7 +27,7 @@ export function Issuer() {
           </Button>
         )
       }
-      footer={<Cli command={command("api read", ROUTES.config)} />}
+      footer={<Cli command={command("identity issuer")} />}
     >
       <Async resource={config} rows={3}>
         {(stored) => (

@@ -8,7 +8,7 @@ import { Async, Banner, Button, confirm, ErrorBanner, Field, Select, toast } fro
 import { useAction, useResource } from "../../lib/hooks";
 import type { CollectionKind, OpenObject } from "../access/Collection";
 import { writeSettings } from "../access/SettingsDialog";
-import { useCapabilities, useScope } from "../access/scope";
+import { operand, useCapabilities, useScope } from "../access/scope";
 import { toOptions } from "../access/settings";
 import { listOptions, listWithInfo, mayList } from "../access/suggestions";
 import { CopyField } from "../tasks/text";
@@ -81,7 +81,7 @@ function Secret({ name, path, settings }: OpenObject) {
       message: "Nobody can sign in to the application until it has the new secret.",
       confirmLabel: "Replace",
       isDangerous: true,
-      cli: command("api write", rotatePath),
+      cli: command("identity client rotate-secret", operand(name)),
       action: () => writeSettings(rotatePath, { body: {}, namespace }),
     });
     if (!isRotated) return;

@@ -5,7 +5,7 @@ import { Badge, Banner, Button, confirm, None, Properties, Table, Time, type Ton
 import type { CollectionKind, OpenObject } from "../access/Collection";
 import { Code } from "../access/parts";
 import { writeSettings } from "../access/SettingsDialog";
-import { useCapabilities, useScope } from "../access/scope";
+import { operand, useCapabilities, useScope } from "../access/scope";
 import { clientIdOptions, durationColumn, namesIn, textColumn } from "./parts";
 import { ROUTES } from "./routes";
 
@@ -61,7 +61,7 @@ function Rotation({ name, path, settings, reload }: OpenObject) {
       title: `Rotate the key ${name}?`,
       message: "The next key starts to sign. The current one stays published for the verification TTL.",
       confirmLabel: "Rotate",
-      cli: command("api write", rotatePath),
+      cli: command("identity key rotate", operand(name)),
       action: () => writeSettings(rotatePath, { body: {}, namespace }),
     });
     if (!isRotated) return;

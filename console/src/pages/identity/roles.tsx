@@ -6,7 +6,7 @@ import { useSession } from "../../api/session";
 import { Button, Cli, ErrorBanner } from "../../components";
 import { useAction } from "../../lib/hooks";
 import type { CollectionKind, OpenObject } from "../access/Collection";
-import { useCapabilities, useScope } from "../access/scope";
+import { operand, useCapabilities, useScope } from "../access/scope";
 import { listOptions } from "../access/suggestions";
 import { CopyField } from "../tasks/text";
 import { Claims, durationColumn, templateField, textColumn, useCredential } from "./parts";
@@ -63,7 +63,7 @@ function GetToken({ name }: OpenObject) {
             : "A token describes an entity, and yours has none. Log in with an auth method instead of a token."}
         </p>
       )}
-      <Cli command={command("api read", path)} />
+      <Cli command={command("identity token", operand(name))} />
     </section>
   );
 }

@@ -85,10 +85,6 @@ export async function redeemPassword(
 ): Promise<string> {
   const request = callMount<LoginResponse>(method, mount, `login/${encodePath(user)}`, { password });
   const { auth } = await request.catch((error) => {
-    // Vault's clients expect this text for a wrong password and an unknown user.
-    if (hasStatus(error, 400) && error.message.endsWith("failed to bind as user")) {
-      throw new Error("the username or password is wrong");
-    }
     // The node gives no reason for a 403, so that it does not reveal whether the user exists.
     if (!(error instanceof ApiError && error.isDenied)) throw explainOutage(error, "the directory");
     const cause = "the account may be locked after too many failed logins, or disabled";

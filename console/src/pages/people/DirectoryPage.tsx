@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { Button, Card, Cli, Page } from "../../components";
 import { useAction } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
+import { option } from "../../lib/shell";
 import { redeemPassword } from "../login/flows";
 import { TextField } from "../tasks/inputs";
 import { Pending, TaskError } from "../tasks/report";
@@ -61,7 +62,7 @@ function TestCard({ directory: { path } }: { directory: Directory }) {
       <Card
         title="Test login"
         description="See which name, groups and access an account gets. You stay logged in as you are now."
-        footer={<Cli command={command("sso ldap test", user.trim() || "NAME")} />}
+        footer={<Cli command={command("sso ldap test", undefined, option("--username", user.trim()))} />}
       >
         <div class="check-form">
           <TextField label="Username" value={user} onValue={setUser} required />

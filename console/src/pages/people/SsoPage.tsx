@@ -22,7 +22,7 @@ export const EditDirectoryPage = lazy(async () => (await import("./DirectoryPage
 export function SsoPage() {
   const { namespace } = useTaskScope();
   const kinds = useRefreshedMounts()
-    .filter((mount) => mount.namespace === namespace && mount.description.endsWith("(conclave sso)"))
+    .filter((mount) => mount.namespace === namespace && /\(conclave sso( ldap)?\)$/.test(mount.description))
     .map(({ kind }) => kind);
   const protocol = useRoute().query.get("protocol") ?? (kinds.includes("oidc") ? "oidc" : kinds[0]);
   return protocol === "ldap" ? <DirectoryPage /> : <OidcPage />;

@@ -6,6 +6,7 @@ import { decodePath, href, type QueryValues } from "../../lib/router";
 import { type Argument, command, option } from "../../lib/shell";
 import { caPathHref } from "../certificates/links";
 import { credentialsPathHref } from "../credentials/links";
+import { identityHref } from "../identity/links";
 import { transitHref } from "../transit/links";
 
 const PREFIX = "/secrets/";
@@ -16,12 +17,22 @@ export const secretPath = ({ namespace, mount, name }: SecretRef): string =>
 
 /** The URL of what a full path names, if it is in a mount that has its own section. */
 export const engineHref = (path: string, known: readonly Mount[]): string | undefined =>
-  transitHref(path, known) ?? caPathHref(path, known) ?? credentialsPathHref(path, known);
+  transitHref(path, known) ??
+  caPathHref(path, known) ??
+  credentialsPathHref(path, known) ??
+  identityHref(path, known) ??
+  authConfigHref(path, known);
 
 /** The URL of a secret, given as a reference or as its full path. Reports name keys by such paths too. */
 export function secretHref(secret: SecretRef | string, query?: QueryValues): string {
   if (typeof secret !== "string") return href(PREFIX + encode(secretPath(secret)), query);
   return engineHref(secret, mounts.value) ?? href(PREFIX + encode(secret), query);
+}
+
+/** The audit log names an auth method's stored key by a path below the method. */
+function authConfigHref(path: string, known: readonly Mount[]): string | undefined {
+  const method = known.find((mount) => mount.path.startsWith("auth/") && path.startsWith(mountPath(mount)));
+  return method && href("/access/auth", { namespace: method.namespace, mount: method.path, tab: "config" });
 }
 
 /** The URL of a directory or mount, whose path ends in a slash. */
