@@ -445,6 +445,37 @@ groups:
           summary: A database password of {{ $labels.job }} is not being rotated; conclave status names it
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavepasswordrotationfailing
 
+      - alert: ConclaveLoginProviderFailing
+        expr: |
+          sum by (job, method) (
+            label_replace(increase(conclave_ldap_authentications_total{outcome="failed"}[10m]), "method", "ldap", "", "")
+              or label_replace(increase(conclave_aws_logins_total{outcome="unavailable"}[10m]), "method", "aws", "", "")
+              or label_replace(increase(conclave_github_requests_total{result=~"failed|rate_limited"}[10m]), "method", "github", "", "")
+          ) > 3
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The {{ $labels.method }} logins of {{ $labels.job }} fail, because their provider gives no usable response
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloginproviderfailing
+
+      - alert: ConclaveIdentityKeyRotationOverdue
+        expr: max by (job) (conclave_identity_key_rotation_overdue_seconds) > 600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A key of identity tokens of {{ $labels.job }} is not being rotated
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveidentitykeyrotationoverdue
+
+      - alert: ConclaveOidcCodeReused
+        expr: sum by (job) (increase(conclave_oidc_provider_reused_codes_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: An authorization code of {{ $labels.job }} was used twice; the audit log names the user and the client
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveoidccodereused
+
       - alert: ConclaveRotationOverdue
         expr: max by (job) (conclave_secrets_rotation_overdue) > 0
         for: 1h

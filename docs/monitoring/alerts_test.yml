@@ -931,6 +931,93 @@ tests:
         eval_time: 19m
         exp_alerts: []
 
+  - name: users mistype passwords, and later every login provider fails
+    interval: 1m
+    input_series:
+      - series: 'conclave_ldap_authentications_total{job="conclave",instance="a",outcome="rejected"}'
+        values: 0+5x50
+      - series: 'conclave_ldap_authentications_total{job="conclave",instance="a",outcome="failed"}'
+        values: 0x19 2+2x9 20x20
+      - series: 'conclave_aws_logins_total{job="conclave",instance="a",outcome="unavailable"}'
+        values: 0x19 2+2x9 20x20
+      - series: 'conclave_github_requests_total{job="conclave",instance="b",result="rate_limited"}'
+        values: 0x19 2+2x9 20x20
+    alert_rule_test:
+      - alertname: ConclaveLoginProviderFailing
+        eval_time: 19m
+        exp_alerts: []
+      - alertname: ConclaveLoginProviderFailing
+        eval_time: 29m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+              method: aws
+            exp_annotations:
+              summary: The aws logins of conclave fail, because their provider gives no usable response
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloginproviderfailing
+          - exp_labels:
+              severity: warning
+              job: conclave
+              method: github
+            exp_annotations:
+              summary: The github logins of conclave fail, because their provider gives no usable response
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloginproviderfailing
+          - exp_labels:
+              severity: warning
+              job: conclave
+              method: ldap
+            exp_annotations:
+              summary: The ldap logins of conclave fail, because their provider gives no usable response
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloginproviderfailing
+      - alertname: ConclaveLoginProviderFailing
+        eval_time: 45m
+        exp_alerts: []
+
+  - name: an identity key is rotated late
+    interval: 1m
+    input_series:
+      - series: 'conclave_identity_key_rotation_overdue_seconds{job="conclave",instance="a"}'
+        values: 0+60x18 0
+    alert_rule_test:
+      - alertname: ConclaveIdentityKeyRotationOverdue
+        eval_time: 12m
+        exp_alerts: []
+      - alertname: ConclaveIdentityKeyRotationOverdue
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: A key of identity tokens of conclave is not being rotated
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveidentitykeyrotationoverdue
+      - alertname: ConclaveIdentityKeyRotationOverdue
+        eval_time: 19m
+        exp_alerts: []
+
+  - name: an authorization code is used twice
+    interval: 1m
+    input_series:
+      - series: 'conclave_oidc_provider_reused_codes_total{job="conclave",instance="a"}'
+        values: 0x4 1x20
+    alert_rule_test:
+      - alertname: ConclaveOidcCodeReused
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: ConclaveOidcCodeReused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: An authorization code of conclave was used twice; the audit log names the user and the client
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveoidccodereused
+      - alertname: ConclaveOidcCodeReused
+        eval_time: 22m
+        exp_alerts: []
+
   - name: a key version encrypts until it is rotated, while a sealed node reports NaN
     interval: 1m
     input_series:
