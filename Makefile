@@ -116,11 +116,13 @@ stress: deps
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: deps
 	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault:: bridges::collectors::
+	@scripts/test --test logins -- --ignored import::everything:: provider::programs::
 
 # Tests against a real Vault 2.0, Vault Agent, kube-apiserver and MySQL, from conda-forge.
 references: deps
 	@scripts/test --test product -- --ignored manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver::
 	@scripts/test --test databases --test white_box -- --ignored drivers::mysql::mysql_ database_drivers::mysql_
+	@scripts/test --test logins -- --ignored ::reference:: ldap::active_directory:: github::failures::
 
 # An administrator's first day, by CLI and in Chromium. See docs/dev/testing.md.
 first-day: deps
