@@ -5,7 +5,12 @@ use super::{
     server::{GROUP_DN, USER_DN},
 };
 use crate::real_vault::{ROOT_TOKEN, RealServer, send_as};
+use conclave_testkit::{
+    programs::{assert_succeeded, stdout_text},
+    repository,
+};
 use serde_json::{Value, json};
+use std::process::Command;
 
 /// Sends a request to both servers. Returns Vault's status and body, and Conclave's.
 async fn send(
@@ -127,5 +132,39 @@ async fn settings_and_logins_are_as_in_vault() {
             }
             assert_eq!(outcomes[1], outcomes[0], "{path}");
         }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Vault's CLI"]
+async fn the_vault_cli_logs_in_and_renews() {
+    let fixture = Fixture::start().await;
+    fixture.mount("ldap", json!({})).await;
+    let installation = Command::new(repository().join("scripts/install-vault-server"))
+        .output()
+        .unwrap();
+    assert_succeeded("install-vault-server", &installation);
+    let home = tempfile::tempdir().unwrap();
+    for arguments in [
+        &[
+            "login",
+            "-format=json",
+            "-method=ldap",
+            "username=bob",
+            "password=bob-password",
+        ][..],
+        &["token", "renew", "-format=json"],
+    ] {
+        let output = Command::new(stdout_text(&installation).trim_end())
+            .args(arguments)
+            .env_clear()
+            .env("HOME", home.path())
+            .env("VAULT_ADDR", fixture.cluster.api(0))
+            .env("VAULT_SKIP_VERIFY", "true")
+            .output()
+            .unwrap();
+        assert_succeeded("vault", &output);
+        let response: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(response["auth"]["policies"], json!(["default", "dev", "ops"]));
     }
 }
