@@ -32,7 +32,7 @@ import {
   writeSettings,
 } from "./SettingsDialog";
 import { StoredSettings } from "./StoredSettings";
-import { includesCapability, listKeys, ownCapabilities, useCapabilities, useScope } from "./scope";
+import { includesCapability, listKeys, operand, ownCapabilities, useCapabilities, useScope } from "./scope";
 import { labelOf, type SettingField, type Settings } from "./settings";
 
 /** Reading an object is audited, so a list shows their settings only if it has at most this many. */
@@ -73,8 +73,10 @@ export interface CollectionKind {
   toBody?: (values: Settings) => Settings;
   /** Replaces the list and the reads, for objects whose read returns a secret. */
   readAll?: (namespace: string, signal?: AbortSignal) => Promise<Map<string, Settings>>;
-  /** Whether it cannot be changed or deleted. */
-  isBuiltIn?: (name: string) => boolean;
+  /** The one that always exists, and cannot be deleted. */
+  builtIn?: { name: string; isEditable: boolean };
+  /** The command that shows one, such as `identity client show`. By default `api read`. */
+  showCommand?: string;
   /** The settings that the drawer does not list, because `summary` or `details` shows them. */
   omitted?: readonly string[];
   /** Shown in the drawer, above and below the settings. */
@@ -269,13 +271,14 @@ function ObjectDrawer({ kind, parameter, name, onChanged }: ObjectProps & { name
     onChanged();
     close();
   }
+  const builtIn = kind.builtIn?.name === name ? kind.builtIn : undefined;
   const buttons = [
-    can?.(path, "delete") && (
+    !builtIn && can?.(path, "delete") && (
       <Button icon={Trash2} onClick={remove}>
         Delete
       </Button>
     ),
-    can?.(path, "update") && (
+    builtIn?.isEditable !== false && can?.(path, "update") && (
       <Button variant="primary" icon={Pencil} href={formHref(parameter)}>
         Edit
       </Button>
@@ -287,8 +290,8 @@ function ObjectDrawer({ kind, parameter, name, onChanged }: ObjectProps & { name
       title={<SafeText text={name} />}
       description={<SafeText text={kind.context} />}
       onClose={close}
-      cli={command("api read", path)}
-      footer={stored.data && !kind.isBuiltIn?.(name) && buttons.some(Boolean) && buttons}
+      cli={kind.showCommand ? command(kind.showCommand, operand(name)) : command("api read", path)}
+      footer={stored.data && buttons.some(Boolean) && buttons}
     >
       {(stored.data || canRead === false) && kind.summary?.(object)}
       {canRead === false ? (

@@ -27,6 +27,12 @@ export function Endpoints({ provider }: { provider: string }) {
         <>
           <CopyField label="Issuer URL" value={issuer} />
           <CopyField label="Scopes" value={document.scopes_supported.join(" ")} />
+          {document.scopes_supported.length === 1 && (
+            <p class="muted small">
+              The application learns only the user's ID. For a name, an email address or groups, create a scope and add
+              it to the provider.
+            </p>
+          )}
           <MoreOptions label="The application asks for each address" isOpen={false}>
             <CopyField label="Discovery URL" value={issuer + DISCOVERY_PATH} />
             <CopyField label="Authorization URL" value={document.authorization_endpoint} />

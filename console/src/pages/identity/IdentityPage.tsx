@@ -28,7 +28,9 @@ const LISTS = new Map<string, [label: string, kind: CollectionKind]>([
   ["providers", ["Providers", PROVIDERS]],
 ]);
 
-export function IdentityPage() {
+export const IdentityPage = () => <IdentityTabs key={useScope().namespace} />;
+
+function IdentityTabs() {
   const { caller } = useSession();
   const { namespace } = useScope();
   const { segments, query } = useRoute();
@@ -74,7 +76,7 @@ export function IdentityPage() {
       tabs={tabs}
     >
       {isReady && current ? (
-        <div class="stack" key={`${namespace} ${current.segment} ${current.isOffered}`}>
+        <div class="stack" key={current.segment}>
           {current.content}
         </div>
       ) : (

@@ -40,6 +40,7 @@ export const CLIENTS: CollectionKind = {
     assignments: await listOptions(ROUTES.assignment, lookup),
     key: await listOptions(ROUTES.key, lookup),
   }),
+  showCommand: "identity client show",
   omitted: ["client_id"],
   summary: (client) => <Connection {...client} />,
 };

@@ -43,6 +43,8 @@ export const KEYS: CollectionKind = {
     "verification_ttl",
   ],
   suggest: async (lookup) => ({ allowed_client_ids: await clientIdOptions(lookup, ["role", "client"]) }),
+  builtIn: { name: "default", isEditable: true },
+  showCommand: "identity key show",
   omitted: ["public_keys", "last_rotation_time", "next_rotation_time"],
   summary: ({ settings }) =>
     settings &&

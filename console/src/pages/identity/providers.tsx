@@ -42,6 +42,7 @@ export const PROVIDERS: CollectionKind = {
     allowed_client_ids: await clientIdOptions(lookup, ["client"]),
     scopes_supported: await listOptions(ROUTES.scope, lookup),
   }),
+  builtIn: { name: "default", isEditable: true },
   omitted: ["issuer"],
   summary: ({ name }) => (
     <section class="detail-section stack">
@@ -88,7 +89,7 @@ export const ASSIGNMENTS: CollectionKind = {
     },
   ],
   suggest: memberOptions,
-  isBuiltIn: (name) => name === "allow_all",
+  builtIn: { name: "allow_all", isEditable: false },
   omitted: ["group_ids", "entity_ids"],
   summary: ({ settings }) => settings && <Members assignment={settings} />,
 };

@@ -62,7 +62,7 @@ async function listMethods(namespace: string, signal: AbortSignal): Promise<List
 interface LoginPageProps {
   node: NodeDescription;
   hasEnded: boolean;
-  /** Says what the login is for. */
+  /** Names the application that the login is for. Its users get no hints about the CLI. */
   notice?: ComponentChildren;
 }
 
@@ -76,13 +76,13 @@ export function LoginPage({ node, hasEnded, notice }: LoginPageProps) {
   return (
     <Gate title="Log in to Conclave" node={node}>
       {notice}
-      <LoginForm listed={listed.data} hasEnded={hasEnded} onNamespace={setNamespace} />
-      {node.dev && (
+      <LoginForm listed={listed.data} hasEnded={hasEnded} showsCli={!notice} onNamespace={setNamespace} />
+      {!notice && node.dev && (
         <p class="muted small login-note">
           On this development cluster, <code class="nowrap">conclave dev link</code> prints a link that logs you in.
         </p>
       )}
-      {!node.dev && !listedNamespace && listed.data.length === 0 && (
+      {!notice && !node.dev && !listedNamespace && listed.data.length === 0 && (
         <p class="muted small login-note">
           On a new cluster, an administrator gets a token with{" "}
           <code class="nowrap">conclave token create --policy root --ttl 1h</code>
@@ -121,10 +121,11 @@ function providersOf(listed: ListedMethod[], chosenPath: string): { path: string
 interface LoginFormProps {
   listed: ListedMethod[];
   hasEnded: boolean;
+  showsCli: boolean;
   onNamespace: (namespace: string) => void;
 }
 
-function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
+function LoginForm({ listed, hasEnded, showsCli, onNamespace }: LoginFormProps) {
   const [choice, setChoice] = useState(() => firstChoice(listed));
   // A link can choose the namespace, so the form shows where a password would go.
   const [hasOptions] = useState(!!(choice.namespace || choice.path || choice.role));
@@ -169,7 +170,7 @@ function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
     </>
   );
   return (
-    <Card footer={footer}>
+    <Card footer={showsCli && footer}>
       <form
         class="stack login"
         onSubmit={(event) => {
