@@ -61,7 +61,9 @@ test("oauth2-proxy signs a user in until they are disabled", async ({ page, star
 
     await cluster.vault(`identity/entity/id/${entityId}`, { disabled: true });
     await page.goto(`${origin}/oauth2/sign_out?rd=/reports`);
-    await expect(page.getByText("You do not have access to wiki")).toBeVisible();
+    await submitPassword(page, "ada");
+    await expect(page.getByRole("alert")).toBeVisible();
+    expect((await page.request.get(`${origin}/oauth2/userinfo`)).status()).toBe(401);
   } finally {
     proxy.kill();
   }
