@@ -4,6 +4,7 @@ use super::{Shell, assert_contains, ldap_login, one_node};
 use crate::ldap::server::{Directory, USER_DN};
 use conclave_testkit::{setec::send, vault::Vault};
 use serde_json::{Value, json};
+use std::net::TcpListener;
 
 const CALLBACK: &str = "https://app.example/callback";
 
@@ -31,7 +32,7 @@ async fn sign_in(root: &Vault, token: &str) {
 
 #[tokio::test]
 async fn offboarding_names_what_only_others_can_end() {
-    let ((cluster, root), mut directory) = tokio::join!(one_node(), Directory::start());
+    let ((cluster, root), directory) = tokio::join!(one_node(), Directory::start());
     let (administrator, bob) = (Shell::administrator(&cluster), Shell::user(&cluster));
     for path in ["ldap", "second"] {
         root.post(&format!("sys/auth/{path}"), json!({"type": "ldap"}))
@@ -130,7 +131,13 @@ async fn offboarding_names_what_only_others_can_end() {
         ],
     );
 
-    directory.stop();
+    // A directory that accepts connections and never responds does not hold up the task.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = json!({"url": format!("ldap://{}", listener.local_addr().unwrap())});
+    root.post("auth/ldap/config", config).await.expect(200);
     let result = administrator.json("conclave user offboard bob --dry-run").await;
-    assert_contains(&result["unknown"], &["still has their account"]);
+    assert_contains(
+        &result["unknown"],
+        &["still has their account", "did not respond within 3 s"],
+    );
 }

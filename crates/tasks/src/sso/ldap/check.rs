@@ -4,8 +4,11 @@ use crate::{Api, TaskError, api::strings};
 use conclave_proto::tasks::SecretText;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
 
+/// Well below a client's timeout, so that a directory that hangs cannot keep anyone from being offboarded.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const ALIASES_PATH: &str = "identity/entity-alias/id/";
 const ALIASES_MAX: usize = 5_000;
 
@@ -83,7 +86,15 @@ async fn send(
 
 /// The directory's entry for a name, or `None` if it has none. Fails if that is unknown.
 pub(crate) async fn find_user(api: &Api, mount: &str, name: &str) -> Result<Option<UserCheck>, TaskError> {
-    let check = run(api, mount, Some(name)).await?;
+    let late = |_| {
+        TaskError::invalid(format!(
+            "the directory did not respond within {} s",
+            LOOKUP_TIMEOUT.as_secs()
+        ))
+    };
+    let check = timeout(LOOKUP_TIMEOUT, run(api, mount, Some(name)))
+        .await
+        .map_err(late)??;
     let failure = check.failures().pop();
     match check.user {
         Some(user) if user.status == "found" => Ok(Some(user)),
