@@ -341,13 +341,6 @@ async fn one_import_moves_everything_and_the_same_logins_get_the_same_permission
     workspace.run("plan -detailed-exitcode -var=ttl=900");
 
     // The role is bound to the unique ID that Vault resolved, which a new IAM role of the same name lacks.
-    company
-        .moto
-        .iam(
-            "DeleteRolePolicy",
-            &[("RoleName", "builds"), ("PolicyName", "test")],
-        )
-        .await;
     company.moto.iam("DeleteRole", &[("RoleName", "builds")]).await;
     let arn = company.moto.create_role("builds", "/").await;
     let key = company.moto.assume_role(&arn, "job").await;

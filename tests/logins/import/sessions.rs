@@ -108,6 +108,8 @@ fn stable_claims(jwt: &Value) -> Value {
     claims["lifetime_s"] =
         json!(claims["exp"].as_u64().expect("a time") - claims["iat"].as_u64().expect("a time"));
     claims["groups"] = json!(sorted(&claims["groups"]));
+    // Each server has its own IDs for the other namespaces.
+    claims["namespace"] = json!(claims["namespace"] == "root");
     let members = claims.as_object_mut().expect("an object");
     members.retain(|name, _| !["at_hash", "auth_time", "c_hash", "exp", "iat"].contains(&name.as_str()));
     claims

@@ -28,8 +28,8 @@ pub(super) struct WholeServer {
     /// Move everything that Conclave supports, and compare both servers afterwards
     #[arg(long, conflicts_with_all = ["mount", "to", "only_secrets"])]
     pub(super) all: bool,
-    /// With --all: a TOML or JSON file with passwords, secret IDs, tokens, OIDC client secrets, reviewer JWTs
-    /// and the root credentials of database and AWS mounts, which the source does not reveal
+    /// With --all: a TOML or JSON file with passwords, secret IDs, tokens, OIDC client secrets, reviewer JWTs,
+    /// LDAP bind passwords, AWS keys and the root credentials of databases, which the source does not reveal
     #[arg(long, value_name = "FILE", requires = "all")]
     credentials: Option<PathBuf>,
     /// With --all: resolve the conflict at this path of the report with the source's object. `*` matches anything.

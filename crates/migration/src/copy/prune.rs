@@ -130,6 +130,10 @@ impl NamespaceCopy<'_> {
     /// Reports the objects that stay, and the secrets of the KV mounts among them.
     pub(super) async fn report_deleted(&mut self, remaining: Remaining) -> Result<(), ClientError> {
         for (object, reason) in remaining {
+            // A mapping goes with its mount.
+            if object.get(&self.destination).is_none() {
+                continue;
+            }
             let (status, detail) = match self.is_active(&object) {
                 true => (
                     Status::StillActive,
