@@ -29,7 +29,9 @@ async fn a_namespace_moves_with_its_logins_and_clients() {
     source
         .write_policy("staff", &[("identity/oidc/token/*", "read")])
         .await;
-    source.write_policy("limited", &[("identity/oidc/token/other", "deny")]).await;
+    source
+        .write_policy("limited", &[("identity/oidc/token/other", "deny")])
+        .await;
     let template = format!(
         r#"{{"login": {{{{identity.entity.aliases.{}.name}}}}}}"#,
         source.accessor("github").await
@@ -42,7 +44,7 @@ async fn a_namespace_moves_with_its_logins_and_clients() {
                 json!({"organization": "acme", "base_url": github.base_url()}),
             ),
             ("auth/github/map/teams/default", json!({"value": "staff"})),
-("auth/github/map/users/hubot", json!({"value": "limited"})),
+            ("auth/github/map/users/hubot", json!({"value": "limited"})),
             (
                 "identity/oidc/config",
                 json!({"issuer": "https://vault.example.com"}),

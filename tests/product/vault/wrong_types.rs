@@ -3,6 +3,7 @@
 
 use conclave_testkit::{
     TestCluster,
+    loopback::unique_address,
     setec::{TestResponse, send},
     vault::Vault,
 };
@@ -10,7 +11,7 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
 
 /// The mounts to test in addition to the built-in ones.
-const MOUNTS: [(&str, &str); 11] = [
+const MOUNTS: [(&str, &str); 14] = [
     ("mounts/first", "kv"),
     ("mounts/transit", "transit"),
     ("mounts/pki", "pki"),
@@ -22,6 +23,9 @@ const MOUNTS: [(&str, &str); 11] = [
     ("auth/jwt", "jwt"),
     ("auth/kubernetes", "kubernetes"),
     ("auth/cert", "cert"),
+    ("auth/ldap", "ldap"),
+    ("auth/aws", "aws"),
+    ("auth/github", "github"),
 ];
 
 #[tokio::test]
@@ -40,7 +44,22 @@ async fn wrong_types_are_rejected_in_every_field_and_change_nothing() {
     }
     // Some routes look up their issuer, key or role before they read the body.
     let issuer = json!({"common_name": NAME, "issuer_name": NAME, "key_name": NAME, "key_type": "ec"});
+    // Writes merge, so a request that is wrongly accepted reaches this unused address, and no default one.
+    let address = unique_address();
+    let url = format!("http://{address}");
     for (path, body) in [
+        (
+            "auth/ldap/config",
+            json!({"url": format!("ldap://{address}"), "userdn": "dc=example"}),
+        ),
+        (
+            "auth/aws/config/client",
+            json!({"iam_endpoint": url, "sts_endpoint": url, "sts_region": "us-east-1"}),
+        ),
+        (
+            "auth/github/config",
+            json!({"base_url": url, "organization": NAME, "organization_id": 1}),
+        ),
         ("pki/root/generate/internal", issuer),
         ("pki/roles/{role}", json!({"key_type": "ec"})),
         ("ssh/issuers/import/{name}", json!({"key_type": "ed25519"})),

@@ -1,5 +1,9 @@
 //! The token settings that the roles of all auth methods share, under their current and their deprecated names.
 
+#[path = "../../../logins/aws/stub.rs"]
+#[allow(dead_code)]
+mod aws_stub;
+
 use super::{
     PASSWORD, PASSWORD_HASH, client_with_issued_token, enforced_fields, read, renewed_ttl_s, start, text,
     write,
@@ -19,6 +23,17 @@ async fn token_settings_apply_to_approle_logins() {
     let role = json!({"role_id": "web", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8"});
     let log_in = async || root.post("auth/approle/login", json!({"role_id": "web"})).await;
     assert_settings_apply(&root, "auth/approle/role", role, log_in).await;
+}
+
+#[tokio::test]
+async fn token_settings_apply_to_aws_logins() {
+    let (_cluster, root) = start().await;
+    enable(&root, "aws").await;
+    let sts = aws_stub::StubSts::start().await;
+    write(&root, "auth/aws/config/client", sts.client_config()).await;
+    let role = json!({"bound_iam_principal_arn": aws_stub::USER_ARN, "resolve_aws_unique_ids": false});
+    let log_in = async || root.post("auth/aws/login", aws_stub::made_up_login("web")).await;
+    assert_settings_apply(&root, "auth/aws/role", role, log_in).await;
 }
 
 #[tokio::test]
