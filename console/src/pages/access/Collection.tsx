@@ -198,7 +198,7 @@ export function Collection({ kind, frame, parameter, knownNames }: CollectionPro
         )}
       </Async>
       {form === parameter && <ObjectDialog {...shared} name={opened ?? undefined} />}
-      {opened && !form && <ObjectDrawer key={opened} {...shared} name={opened} />}
+      {opened && form !== parameter && <ObjectDrawer key={opened} {...shared} name={opened} />}
     </Card>
   );
 }
