@@ -113,7 +113,7 @@ impl Parameters {
     }
 
     fn required(&self, name: &str) -> Result<&str, EndpointError> {
-        let missing = || ErrorCode::InvalidRequest.because(format!("{name} parameter is required"));
+        let missing = || ErrorCode::InvalidRequest.because(format!("the {name} parameter is required"));
         self.get(name).ok_or_else(missing)
     }
 
@@ -133,17 +133,19 @@ impl TrustedRequest {
         parameters: &Parameters,
     ) -> Result<Self, EndpointError> {
         if let Some(name) = parameters.repeated_name {
-            return Err(ErrorCode::InvalidRequest.because(format!("{name} parameter is repeated")));
+            return Err(ErrorCode::InvalidRequest.because(format!("the {name} parameter is repeated")));
         }
         let client_id = parameters.get("client_id");
-        let client_id =
-            client_id.ok_or_else(|| ErrorCode::InvalidClientId.because("client_id parameter is required"))?;
+        let client_id = client_id
+            .ok_or_else(|| ErrorCode::InvalidClientId.because("the client_id parameter is required"))?;
         let client = ClientIndex::of(records)?.get(client_id);
         let client =
-            client.ok_or_else(|| ErrorCode::InvalidClientId.because("client with client_id not found"))?;
+            client.ok_or_else(|| ErrorCode::InvalidClientId.because("no client has this client_id"))?;
         let redirect_uri = parameters.required("redirect_uri")?;
         if !redirect_uri::is_registered(redirect_uri, &client.client.redirect_uris) {
-            return Err(ErrorCode::InvalidRedirectUri.because("redirect_uri is not allowed for the client"));
+            return Err(
+                ErrorCode::InvalidRedirectUri.because("the redirect_uri is not registered for the client")
+            );
         }
         let provider = resource::find::<Provider>(records, provider_name)?;
         Ok(Self {
@@ -173,7 +175,7 @@ impl TrustedRequest {
                 PARAMETER_BYTES_MAX
             };
             if value.len() > bytes_max {
-                return invalid(&format!("{name} parameter has more than {bytes_max} bytes"));
+                return invalid(&format!("the {name} parameter has more than {bytes_max} bytes"));
             }
         }
         let scopes = parameters.words("scope");
