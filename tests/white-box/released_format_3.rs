@@ -101,7 +101,8 @@ async fn contexts_and_the_stream_position_still_work() {
     );
 }
 
-/// A node that is down may still run a build that can neither re-encrypt keys nor decode their uses.
+/// A node that is down may still run a build that can neither re-encrypt keys nor decode their uses. Nor does that build have
+/// the newer auth methods, identity tokens or lockout settings.
 #[tokio::test]
 async fn an_engine_with_keys_is_mounted_only_after_every_node_is_upgraded() {
     let mut cluster = unstarted_nodes(TestCluster::builder()).await;
@@ -121,6 +122,18 @@ async fn an_engine_with_keys_is_mounted_only_after_every_node_is_upgraded() {
         );
     }
 
+    root.post("sys/auth/plain", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let writes = gated_identity_writes();
+    for (path, body) in &writes {
+        let rejection = root.post(path, body.clone()).await.expect(400).text();
+        assert!(
+            rejection.contains("once every node runs this version"),
+            "{path}: {rejection}"
+        );
+    }
+
     cluster.spawn(2);
     eventually("the engine is mounted", TIMEOUT, async || {
         let response = mount("transit").await;
@@ -135,6 +148,36 @@ async fn an_engine_with_keys_is_mounted_only_after_every_node_is_upgraded() {
     root.post("transit/encrypt/orders", json!({"plaintext": "AA=="}))
         .await
         .expect(200);
+    for (path, body) in writes {
+        let response = root.post(path, body).await;
+        assert!(response.status < 300, "{path}: {}", response.text());
+    }
+}
+
+/// The writes for logins and identity tokens that need state machine version 14, in an order in which they succeed.
+fn gated_identity_writes() -> Vec<(&'static str, serde_json::Value)> {
+    let lockout = json!({"user_lockout_config": {"lockout_threshold": "3"}});
+    let imported_client = json!({"client_id": "imported", "client_type": "public", "key": "web"});
+    vec![
+        ("sys/auth/ldap", json!({"type": "ldap"})),
+        ("sys/auth/aws", json!({"type": "aws"})),
+        ("sys/auth/github", json!({"type": "github"})),
+        ("sys/auth/strict", json!({"type": "userpass", "config": lockout})),
+        ("sys/auth/plain/tune", lockout.clone()),
+        ("sys/mounts/auth/plain/tune", lockout),
+        (
+            "identity/oidc/config",
+            json!({"issuer": "https://secrets.example"}),
+        ),
+        ("identity/oidc/key/web", json!({"algorithm": "ES256"})),
+        ("identity/oidc/key/web/rotate", json!({})),
+        ("identity/oidc/role/web", json!({"key": "web"})),
+        ("identity/oidc/scope/web", json!({})),
+        ("identity/oidc/assignment/web", json!({})),
+        ("identity/oidc/client/web", json!({"key": "web"})),
+        ("identity/oidc/provider/web", json!({})),
+        ("sys/import/oidc-client/imported", imported_client),
+    ]
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 use conclave_vault_policy::Operation::Read;
-use http::{HeaderValue, StatusCode, header::CACHE_CONTROL};
+use http::{StatusCode, header::CACHE_CONTROL};
 use serde_json::json;
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
@@ -36,7 +36,9 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
 }
 
 async fn read_document(call: PublicCall) -> Result<ApiResponse, VaultError> {
-    let issuer = Issuer::of(&call.app, &call.address.namespace).await?.url;
+    let Issuer {
+        url: issuer, source, ..
+    } = Issuer::of(&call.app, &call.address.namespace).await?;
     let document = json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
@@ -45,7 +47,7 @@ async fn read_document(call: PublicCall) -> Result<ApiResponse, VaultError> {
         "id_token_signing_alg_values_supported": Algorithm::NAMES,
     });
     let response = ApiResponse::json(StatusCode::OK, &document);
-    Ok(response.with_header(CACHE_CONTROL, HeaderValue::from_static("max-age=3600")))
+    Ok(response.with_header(CACHE_CONTROL, source.cache_control()))
 }
 
 async fn read_keys(call: PublicCall) -> Result<ApiResponse, VaultError> {

@@ -23,11 +23,14 @@ use conclave_vault::{
     fields::{Field, Fields, Kind, field},
     routes::RouteSpec,
 };
+use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::net::Ipv6Addr;
 
 const HOST_BYTES_MAX: usize = 253;
+/// What a namespace's name can contain, but would end or change a URL's path, or a value in a configuration file.
+const ESCAPED_CHARACTERS: &str = "\"#$%;<>?\\^`{|}";
 /// The name of both kinds of records.
 const RECORD_NAME: &str = "config";
 
@@ -56,11 +59,31 @@ struct DefaultAddress {
 
 json_record!(DefaultAddress, "default issuer address", are_many: true);
 
+/// Where a `BASE` comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum BaseSource {
+    /// An operator chose it.
+    Setting,
+    /// The cluster's default address.
+    Default,
+    /// This node's own address, which differs between nodes.
+    Node,
+}
+
+impl BaseSource {
+    /// The `Cache-Control` of a discovery document. One node's address must not stay in caches after the cluster has an issuer.
+    pub fn cache_control(self) -> HeaderValue {
+        HeaderValue::from_static(match self {
+            Self::Setting | Self::Default => "max-age=3600",
+            Self::Node => "no-store",
+        })
+    }
+}
+
 /// A namespace's issuer.
 pub(crate) struct Issuer {
     pub(crate) url: String,
-    /// Whether an operator chose its address.
-    is_configured: bool,
+    pub(crate) source: BaseSource,
     /// The preconditions on the records that decided it.
     pub(crate) unchanged: Vec<Precondition>,
 }
@@ -69,21 +92,21 @@ impl Issuer {
     /// Reads it from this node's applied state.
     pub(crate) async fn of(app: &AppState, namespace: &Namespace) -> Result<Self, OperationError> {
         let mut unchanged = Vec::new();
-        let (base, is_configured) = find_base(app, &namespace.home, &mut unchanged).await?;
+        let (base, source) = find_base(app, &namespace.home, &mut unchanged).await?;
         Ok(Self {
             url: url(&base, namespace),
-            is_configured,
+            source,
             unchanged,
         })
     }
 }
 
-/// The `BASE` that applies at `home`, and whether an operator chose it.
+/// The `BASE` that applies at `home`. Adds the preconditions on the records that decided it.
 async fn find_base(
     app: &AppState,
     home: &NamespacePath,
     unchanged: &mut Vec<Precondition>,
-) -> Result<(String, bool), OperationError> {
+) -> Result<(String, BaseSource), OperationError> {
     let (registry, root) = (app.operations.registry(), NamespacePath::root());
     for home in [home, &root] {
         let lookup = registry
@@ -91,27 +114,38 @@ async fn find_base(
             .await?;
         unchanged.push(lookup.unchanged);
         if let Some(setting) = lookup.record.filter(|setting| !setting.issuer.is_empty()) {
-            return Ok((setting.issuer.clone(), true));
+            return Ok((setting.issuer.clone(), BaseSource::Setting));
         }
     }
     let lookup = registry
         .lookup::<DefaultAddress>(&root, RECORD_NAME, app.deadline())
         .await?;
-    let address = lookup
-        .record
-        .as_ref()
-        .map_or(&app.api_address, |record| &record.address);
-    Ok((address.clone(), false))
+    Ok(match lookup.record {
+        Some(record) => (record.address.clone(), BaseSource::Default),
+        None => (app.api_address.clone(), BaseSource::Node),
+    })
 }
 
-/// The `BASE` of whatever sets none, from this node's applied state.
+/// The root namespace's `BASE`, from this node's applied state.
 pub async fn default_base(app: &AppState) -> Result<String, OperationError> {
     Ok(find_base(app, &NamespacePath::root(), &mut Vec::new()).await?.0)
 }
 
+/// A namespace's `BASE`, from this node's applied state.
+pub async fn base(app: &AppState, namespace: &Namespace) -> Result<(String, BaseSource), OperationError> {
+    find_base(app, &namespace.home, &mut Vec::new()).await
+}
+
 /// The issuer of a namespace's identity tokens.
 pub fn url(base: &str, namespace: &Namespace) -> String {
-    format!("{base}/v1/{}", namespace.path_of("identity/oidc"))
+    let mut url = format!("{base}/v1/");
+    for character in namespace.path_of("identity/oidc").chars() {
+        match ESCAPED_CHARACTERS.contains(character) {
+            true => url.push_str(&format!("%{:02X}", u32::from(character))),
+            false => url.push(character),
+        }
+    }
+    url
 }
 
 /// Checks a `BASE` that a caller sets. The empty text selects the default.
@@ -205,7 +239,7 @@ async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     });
     let warning =
         "no issuer is set, so verifiers depend on one node; set it to an address that all nodes serve";
-    let is_fragile = !issuer.is_configured && !call.app.identifier.is_for_development();
+    let is_fragile = issuer.source != BaseSource::Setting && !call.app.identifier.is_for_development();
     let warnings = Vec::from_iter(is_fragile.then(|| warning.to_owned()));
     Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
