@@ -59,6 +59,7 @@ pub static BACKEND: Backend = Backend {
     key_requests: config::key_requests,
     auth: Some(AuthMethod {
         login_role: Some(login::requested_role),
+        provider_login_role: Some(login::principal_name),
         roles: Some(|listing| listing.with_parameters(|role: &Role| &role.parameters)),
         renewal_requires_same_policies: false,
         ..AuthMethod::with_recheck(renewal::recheck)

@@ -24,7 +24,7 @@ use conclave_vault::{
     errors::{VaultError, invalid},
     fields::Fields,
     logins::{
-        AuthResult, into_operation_error, issue_with_secret, login_field,
+        AuthResult, issue_with_secret, login_field,
         login_preconditions::{self, LoginRecord},
         names, networks, provider, reject_login,
     },
@@ -188,16 +188,22 @@ async fn issue(call: PublicCall, admission: Admission) -> Result<ApiResponse, Va
     issue_with_secret(&app, &caller, &address, auth_result, facts).await
 }
 
-/// The role that a login asks for, for role-based quotas. If it names none, only STS knows.
+/// The role that a login names, for role-based quotas.
 pub(crate) fn requested_role<'a>(
+    _: &'a AppState,
+    _: &'a MountAddress,
+    fields: &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+    Box::pin(async move { Ok(login_field(fields, "role")) })
+}
+
+/// The role of a login that names none, which only STS knows.
+pub(crate) fn principal_name<'a>(
     app: &'a AppState,
     address: &'a MountAddress,
     fields: &'a Fields,
-) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
+) -> BoxFuture<'a, Result<Option<String>, VaultError>> {
     Box::pin(async move {
-        if let Some(name) = login_field(fields, "role") {
-            return Ok(Some(name));
-        }
         let (node, mount) = (app.operations.job_caller(), &address.mounted);
         let verification =
             async { verify(app, mount, &node, &Config::load(app, &node, mount).await?, fields).await };
@@ -206,7 +212,11 @@ pub(crate) fn requested_role<'a>(
             // The login reports and audits it.
             Err(error) if is_rejection(&error) => Ok(None),
             // Otherwise the login could succeed without being counted.
-            Err(error) => Err(into_operation_error(error)),
+            Err(error @ VaultError::FailedDependency(_)) => {
+                metric_definitions::count_login(Outcome::Unavailable);
+                Err(error)
+            }
+            Err(error) => Err(error),
         }
     })
 }

@@ -5,6 +5,7 @@
 use crate::{
     address::MountAddress,
     engine_leases::RevokeLeased,
+    errors::VaultError,
     fields::Fields,
     logins::{Recheck, RecheckFuture, Renewal, RenewalFuture, RoleListing, RolesFuture},
     mount_jobs::MountJob,
@@ -97,6 +98,8 @@ pub struct AuthMethod {
     pub login_prefix: &'static str,
     /// `None`: it does not support role-based quotas.
     pub login_role: Option<LoginRole>,
+    /// Asks an external service for the role of a login for which `login_role` returns none.
+    pub provider_login_role: Option<ProviderLoginRole>,
     /// Lists its users or roles for the `access` report. `None`: the report shows only their tokens.
     pub roles: Option<fn(RoleListing<'_>) -> RolesFuture<'_>>,
 }
@@ -107,6 +110,13 @@ pub type LoginRole = for<'a> fn(
     &'a MountAddress,
     &'a Fields,
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>>;
+
+/// Like [`LoginRole`], with an error that can report the failure of an external service.
+pub type ProviderLoginRole = for<'a> fn(
+    &'a AppState,
+    &'a MountAddress,
+    &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, VaultError>>;
 
 impl Backend {
     /// A backend whose paths name no secrets and at which no one logs in.
@@ -145,6 +155,7 @@ impl AuthMethod {
             renewal_requires_same_policies: false,
             login_prefix: "login/",
             login_role: None,
+            provider_login_role: None,
             roles: None,
         }
     }

@@ -265,4 +265,6 @@ async fn a_failure_of_sts_fails_only_that_login() {
     for role in ["", "Alice"] {
         fixture.log_in(valid().login(role)).await.expect(429);
     }
+    sts.respond_with(http_response("503 Service Unavailable", ""));
+    assert_error(fixture.log_in(valid().login("")).await, 424, "503");
 }

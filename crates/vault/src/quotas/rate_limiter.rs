@@ -123,14 +123,19 @@ async fn requested_role(
     app: &AppState,
     target: &RequestTarget,
     body: &Body,
-) -> Result<Option<String>, OperationError> {
-    let login_role = target.backend.auth.and_then(|auth| auth.login_role);
+) -> Result<Option<String>, VaultError> {
+    let auth = target.backend.auth;
+    let login_role = auth.and_then(|auth| auth.login_role);
     let (Some(login_role), Some(address), Ok(fields)) =
         (login_role, MountAddress::from_target(target), Fields::read(body))
     else {
         return Ok(None);
     };
-    login_role(app, &address, &fields).await
+    let role = login_role(app, &address, &fields).await?;
+    match auth.and_then(|auth| auth.provider_login_role) {
+        Some(provider_login_role) if role.is_none() => provider_login_role(app, &address, &fields).await,
+        _ => Ok(role),
+    }
 }
 
 /// Adds the rate limit headers, if they are enabled.
