@@ -23,6 +23,8 @@ use zeroize::Zeroizing;
 /// GitHub's maximum.
 const ITEMS_PER_PAGE: usize = 100;
 const PAGES_MAX: usize = 20;
+/// Present if the token is not authorized for an organization's SAML single sign-on.
+const SSO_HEADER: &str = "x-github-sso";
 /// A page of teams, each with its organization and parent, has about 300 KiB.
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
 
@@ -46,6 +48,8 @@ pub(crate) enum GitHubError {
     Unauthenticated,
     /// 403, other than for a rate limit.
     Forbidden,
+    /// The token is not authorized for the organization's SAML single sign-on.
+    NeedsSso,
     NotFound,
     /// When to try again, in words.
     RateLimited(String),
@@ -61,6 +65,9 @@ impl From<GitHubError> for VaultError {
             }
             GitHubError::Forbidden => invalid(
                 "GitHub denied access with this token: it needs the scope read:org, and the node's address must be allowed",
+            ),
+            GitHubError::NeedsSso => invalid(
+                "the token is not authorized for the organization's single sign-on; choose \"Configure SSO\" for it at GitHub",
             ),
             GitHubError::NotFound => failure(
                 "it returned 404; check base_url, which ends in /api/v3/ for GitHub Enterprise Server",
@@ -114,22 +121,35 @@ impl<'a> Client<'a> {
         Ok(self.get(&format!("orgs/{name}")).await?.0)
     }
 
-    pub(crate) async fn user_organizations(&self) -> Result<Vec<Account>, GitHubError> {
-        self.list("user/orgs", "organizations").await
+    /// The user's organizations. It fails if GitHub hides the one with this ID.
+    pub(crate) async fn user_organizations(&self, organization_id: u64) -> Result<Vec<Account>, GitHubError> {
+        self.list("user/orgs", "organizations", organization_id).await
     }
 
-    /// The user's teams, in all organizations.
-    pub(crate) async fn user_teams(&self) -> Result<Vec<Team>, GitHubError> {
-        self.list("user/teams", "teams").await
+    /// The user's teams, in all organizations. It fails if GitHub hides those of the organization with this ID.
+    pub(crate) async fn user_teams(&self, organization_id: u64) -> Result<Vec<Team>, GitHubError> {
+        match self.list("user/teams", "teams", organization_id).await {
+            // The base URL has worked for the earlier requests. GitHub also returns 404 for what a token may not read.
+            Err(GitHubError::NotFound) => Err(GitHubError::Forbidden),
+            result => result,
+        }
     }
 
     /// Reads all pages, or fails: a missing team could be one whose policy denies something.
-    async fn list<T: DeserializeOwned>(&self, path: &str, noun: &str) -> Result<Vec<T>, GitHubError> {
+    async fn list<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        noun: &str,
+        organization_id: u64,
+    ) -> Result<Vec<T>, GitHubError> {
         let mut items = Vec::new();
         for page in 1..=PAGES_MAX {
             // The URL in `Link` is never requested, so the token cannot be sent to another host.
             let target = format!("{path}?per_page={ITEMS_PER_PAGE}&page={page}");
             let (page_items, headers): (Vec<T>, _) = self.get(&target).await?;
+            if omits_organization(&headers, organization_id) {
+                return Err(GitHubError::NeedsSso);
+            }
             items.extend(page_items);
             match next_link(&headers) {
                 None => return Ok(items),
@@ -158,7 +178,9 @@ impl<'a> Client<'a> {
         });
         count_request(match &result {
             Ok(_) => RequestResult::Ok,
-            Err(GitHubError::Unauthenticated | GitHubError::Forbidden) => RequestResult::Rejected,
+            Err(GitHubError::Unauthenticated | GitHubError::Forbidden | GitHubError::NeedsSso) => {
+                RequestResult::Rejected
+            }
             Err(GitHubError::RateLimited(_)) => RequestResult::RateLimited,
             Err(GitHubError::NotFound | GitHubError::Failed(_)) => RequestResult::Failed,
         });
@@ -215,6 +237,7 @@ fn check_status(response: &HttpResponse) -> Result<(), GitHubError> {
     }
     Err(match status {
         401 if message.is_some() => GitHubError::Unauthenticated,
+        403 if response.headers().contains_key(SSO_HEADER) => GitHubError::NeedsSso,
         403 if message.is_some() => GitHubError::Forbidden,
         404 => GitHubError::NotFound,
         300..=399 => GitHubError::Failed(format!(
@@ -222,6 +245,15 @@ fn check_status(response: &HttpResponse) -> Result<(), GitHubError> {
         )),
         _ => GitHubError::Failed(format!("it returned {status}")),
     })
+}
+
+/// Whether a successful response lacks an organization's items. The header is `partial-results; organizations=1,2`.
+fn omits_organization(headers: &HeaderMap, organization_id: u64) -> bool {
+    let values = headers.get_all(SSO_HEADER).into_iter();
+    values
+        .filter_map(|value| value.to_str().ok()?.split_once("organizations="))
+        .flat_map(|(_, ids)| ids.split([',', ';']))
+        .any(|id| id.trim().parse() == Ok(organization_id))
 }
 
 /// The URL whose relation is `next`. A header is `<URL>; rel="prev", <URL>; rel="next"`.
@@ -277,6 +309,10 @@ mod tests {
             r#"{"message":"No"}"#,
         );
         assert_eq!(error(&exhausted, denial), limited("after 1970-01-02T00:00:00Z"));
+        assert_eq!(
+            error(&[(SSO_HEADER, "required; url=https://a.test")], denial),
+            GitHubError::NeedsSso
+        );
         assert_eq!(error(&[("retry-after", "7")], denial), limited("in 7 seconds"));
         assert_eq!(
             error(&[], r#"{"message":"a secondary rate limit"}"#),

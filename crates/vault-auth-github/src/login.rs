@@ -54,8 +54,8 @@ pub(crate) fn route() -> (&'static str, RouteSpec) {
 /// What GitHub reports about a token's owner.
 struct Profile {
     user: Account,
-    /// `None` if the user is not a member of the mount's organization.
-    membership: Option<Membership>,
+    /// An error if the token does not show the user as a member of the mount's organization, with all their teams.
+    membership: Result<Membership, VaultError>,
 }
 
 struct Membership {
@@ -84,8 +84,9 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         Err(error @ VaultError::FailedDependency(_)) => return Err(error),
         Err(error) => return Err(reject_login(&app, &caller, &address, UNKNOWN_USER, error).await),
     };
-    let Some(Membership { organization, teams }) = membership else {
-        return Err(reject_login(&app, &caller, &address, &user.login, not_a_member()).await);
+    let Membership { organization, teams } = match membership {
+        Ok(membership) => membership,
+        Err(error) => return Err(reject_login(&app, &caller, &address, &user.login, error).await),
     };
     let auth_result = AuthResult {
         parameters: parameters(&app, &address.mounted, &config.record, &user, &teams).await?,
@@ -126,7 +127,7 @@ pub(crate) fn recheck(recheck: Recheck<'_>) -> RecheckFuture<'_> {
             ));
         };
         let Profile { user, membership } = fetch_profile(app, mounted, caller, &config, token).await?;
-        let teams = membership.ok_or_else(not_a_member)?.teams;
+        let teams = membership?.teams;
         Ok(Rechecked {
             parameters: parameters(app, mounted, &config, &user, &teams).await?,
             alias: user.login,
@@ -174,17 +175,22 @@ async fn fetch_profile(
         if user.login.is_empty() || user.login.contains(char::is_control) {
             return Err(provider::error("GitHub", "it returned an invalid user name"));
         }
-        let mut organizations = client.user_organizations().await?.into_iter();
-        let membership = match organizations.find(|organization| organization.id == config.organization_id) {
-            Some(organization) => Some(Membership {
-                teams: team_names(client.user_teams().await?, organization.id),
-                organization: organization.login,
-            }),
-            None => None,
-        };
-        Ok(Profile { user, membership })
+        match fetch_membership(&client, config.organization_id).await {
+            Err(error @ VaultError::FailedDependency(_)) => Err(error),
+            membership => Ok(Profile { user, membership }),
+        }
     };
     provider::call(app, located_mount, caller, provider::TIMEOUT, requests).await
+}
+
+async fn fetch_membership(client: &Client<'_>, organization_id: u64) -> Result<Membership, VaultError> {
+    let mut organizations = client.user_organizations(organization_id).await?.into_iter();
+    let organization = organizations.find(|organization| organization.id == organization_id);
+    let organization = organization.ok_or_else(not_a_member)?;
+    Ok(Membership {
+        teams: team_names(client.user_teams(organization_id).await?, organization_id),
+        organization: organization.login,
+    })
 }
 
 /// Anyone can create an organization with a team of any name, so only the teams of the mount's organization count.

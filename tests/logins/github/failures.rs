@@ -1,7 +1,7 @@
 //! A GitHub that is down, slow, rate-limited or sends garbage fails that login, and nothing else.
 
 use super::{
-    Fixture, TOKEN, assert_error,
+    ACME, Fixture, TOKEN, assert_error,
     mock::{Fault, GitHub, User},
     octocat, renew, start_github,
 };
@@ -75,6 +75,17 @@ async fn a_failed_login_names_its_cause() {
         assert_error(renew(&client).await, 424, words);
     }
     assert_eq!(other_host.requests(), Vec::<String>::new());
+    // Hidden teams must not look like a user without teams, but those of another organization do not matter.
+    for (fault, words) in [
+        (Fault::SsoHidesTeams(ACME), "Configure SSO"),
+        (Fault::TeamsNotFound, "read:org"),
+    ] {
+        github.set_fault(Some(fault));
+        assert_error(fixture.log_in(TOKEN).await, 400, words);
+        assert_error(renew(&client).await, 400, words);
+    }
+    github.set_fault(Some(Fault::SsoHidesTeams(ACME * 10)));
+    fixture.log_in(TOKEN).await.expect(200);
     github.set_fault(None);
     renew(&client).await.expect(200);
     let metrics = metrics(&fixture.cluster, 0).await;

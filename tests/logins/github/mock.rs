@@ -54,7 +54,7 @@ impl User {
     }
 }
 
-/// A way in which every response is wrong.
+/// A way in which responses are wrong.
 #[derive(Clone)]
 pub(crate) enum Fault {
     /// No response.
@@ -67,6 +67,10 @@ pub(crate) enum Fault {
     Redirect(String),
     /// Every page links to this URL as the next one.
     NextPage(String),
+    /// The token is not authorized for the SAML single sign-on of the organization with this ID, so its teams are left out.
+    SsoHidesTeams(u64),
+    /// A 404 for the list of teams only.
+    TeamsNotFound,
 }
 
 #[derive(Default)]
@@ -209,7 +213,9 @@ impl MockState {
                 60,
             ),
             Some(Fault::Redirect(url)) => with_header(error(301, "Moved Permanently"), "location", url),
-            Some(Fault::NextPage(_)) | None => self.authenticate(request),
+            Some(Fault::NextPage(_) | Fault::SsoHidesTeams(_) | Fault::TeamsNotFound) | None => {
+                self.authenticate(request)
+            }
         })
     }
 
@@ -273,7 +279,19 @@ impl MockState {
                         "organization": self.organization(*organization_id),
                     })
                 });
-                self.page(request, path, teams.collect())
+                match self.fault {
+                    Some(Fault::SsoHidesTeams(id)) => with_header(
+                        self.page(
+                            request,
+                            path,
+                            teams.filter(|team| team["organization"]["id"] != id).collect(),
+                        ),
+                        "x-github-sso",
+                        format!("partial-results; organizations=21955855,{id}"),
+                    ),
+                    Some(Fault::TeamsNotFound) => error(404, "Not Found"),
+                    _ => self.page(request, path, teams.collect()),
+                }
             }
             _ => error(404, "Not Found"),
         }
