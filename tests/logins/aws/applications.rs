@@ -139,6 +139,30 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
     assert!(!result.to_string().contains(&key.secret));
     assert_eq!(succeed("app check web --aws")["passed"], true);
 
+    // A wrong key or ARN leaves the task unfinished, and the error has the way out.
+    let add_third = format!("{add} {options}")
+        .replace("second", "third")
+        .replace("add web", "add typo");
+    std::fs::write(&secret_file, "wrong").expect("the file is written");
+    fail(&web, &add_third, "Done before that: created sys/auth/third");
+    std::fs::write(&secret_file, &key.secret).expect("the file is written");
+    fail(&web, &add_third, "api write auth/third/config/client access_key=");
+    let correction = json!({"access_key": key.id, "secret_key": key.secret});
+    root.post("auth/third/config/client", correction)
+        .await
+        .expect(204);
+    fail(
+        &web,
+        &add_third.replace("prod/web", "prod/wbe"),
+        "unable to resolve ARN",
+    );
+    assert!(
+        succeed("app show typo")
+            .to_string()
+            .contains(r#""state":"incomplete""#)
+    );
+    succeed(&add_third);
+
     // A method that is in use without a configuration gets no server ID, which would lock its clients out.
     root.post("sys/auth/used", json!({"type": "aws"}))
         .await

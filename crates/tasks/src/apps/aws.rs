@@ -13,6 +13,8 @@ use conclave_proto::tasks::apps::{AppLogin, AppSettings, AwsLogin, AwsSigning, L
 use serde_json::{Value, json};
 
 const SERVER_ID: &str = "iam_server_id_header_value";
+/// AWS's error codes for a wrong secret key and an unknown access key.
+const REJECTED_KEY_CODES: [&str; 2] = ["SignatureDoesNotMatch", "InvalidClientTokenId"];
 /// A region of each partition that has no global STS endpoint.
 const PARTITION_REGIONS: [(&str, &str); 3] = [
     ("aws-cn", "cn-north-1"),
@@ -239,6 +241,18 @@ fn check_agreement(plan: &mut Plan, path: &str, config: &Value, provider: &Login
     if provider.secret_key.is_some() {
         plan.warn(format!("{path} exists, so the secret key was not stored"));
     }
+}
+
+/// Adds advice if AWS rejected the method's key. A repetition with the right key would fail again, because the task keeps the stored one.
+pub(super) fn explain_rejected_key(mut error: TaskError, auth_path: &str) -> TaskError {
+    if REJECTED_KEY_CODES.iter().any(|code| error.message.contains(code)) {
+        error.message = format!(
+            "{}. The task never replaces the stored key, so first correct it with `conclave api write {} access_key=ID secret_key=@FILE`",
+            error.message.trim_end_matches('.'),
+            config_path(auth_path)
+        );
+    }
+    error
 }
 
 /// Repeating a request keeps the binding that it had. Otherwise the unique ID is bound whenever it can be looked up.

@@ -135,12 +135,14 @@ async fn write(api: &Api, request: AppRequest, expectation: Expectation) -> Resu
     let path = role_path(&request.name, &settings);
     let is_approle = matches!(settings.login, AppLogin::Approle {});
     let needs_secret_id = is_approle && secret_ids::plan_first(api, &mut plan, &path, &settings).await?;
+    let auth_path = settings.auth_path.clone();
     let wanted = Wanted {
         rules: kv_mounts.rules(&settings.access),
         objects: vec![role::build(&setup, path.clone(), &settings.login)],
         settings,
     };
-    let applied = plan.apply(api, expectation, wanted).await?;
+    let applied = plan.apply(api, expectation, wanted).await;
+    let applied = applied.map_err(|error| aws::explain_rejected_key(error, &auth_path))?;
 
     let app = App {
         name: request.name,
