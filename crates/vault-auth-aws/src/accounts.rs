@@ -143,6 +143,9 @@ async fn read(call: Call, account: PathParameter) -> Result<ApiResponse, VaultEr
 async fn write(call: Call, account: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let update = |existing_role: Option<&AccountRole>| {
+        if existing_role.is_none() && !call.bearer.may_create() {
+            return Err(OperationError::Denied.into());
+        }
         let mut role = existing_role.cloned().unwrap_or_default();
         SETTINGS.update(&mut role, &fields)?;
         role.check().map(|()| role)

@@ -61,6 +61,10 @@ async fn try_write(call: &Call, name: &str, fields: &Fields) -> Result<Vec<Strin
         Err(OperationError::Damaged(_)) => None,
         lookup => lookup?.map(|login_record| login_record.record),
     };
+    // The role may have been deleted while an earlier attempt waited for IAM.
+    if old_role.is_none() && !call.bearer.may_create() {
+        return Err(OperationError::Denied.into());
+    }
     let RoleUpdate {
         mut role,
         needs_unique_ids,

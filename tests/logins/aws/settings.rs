@@ -4,8 +4,12 @@ use super::{
     Fixture, arn, assert_error,
     stub::{StubSts, http_response},
 };
-use conclave_testkit::TestCluster;
+use conclave_testkit::{TestCluster, loopback::unique_address};
 use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_are_validated_and_guarded() {
@@ -142,8 +146,41 @@ async fn settings_are_validated_and_guarded() {
     );
     fixture.root.get("auth/aws/role/new").await.expect(404);
 
+    an_update_does_not_bring_a_deleted_role_back(&fixture).await;
+
     fixture.root.delete("auth/aws/config/client").await.expect(204);
     fixture.root.get("auth/aws/config/client").await.expect(404);
     fixture.write("config/client", sts.client_config()).await;
     assert_eq!(fixture.read("config/client").await["secret_key_set"], false);
+}
+
+/// The role `web` is deleted while its update waits for IAM.
+async fn an_update_does_not_bring_a_deleted_role_back(fixture: &Fixture) {
+    let (root, address, web) = (&fixture.root, unique_address(), arn("role/web"));
+    let listener = TcpListener::bind(address).await.expect("a free port");
+    let config = json!({"iam_endpoint": format!("http://{address}")});
+    fixture.write("config/client", config).await;
+    let rules = r#"path "auth/aws/role/web" { capabilities = ["update"] }"#;
+    root.write_policy("updater", rules).await;
+    let (updater, _) = root.create_token(json!({"policies": ["updater"]})).await;
+    let body = format!(
+        "<GetRoleResponse><GetRoleResult><Role><Arn>{web}</Arn><RoleId>AROAWEB</RoleId></Role></GetRoleResult></GetRoleResponse>"
+    );
+    let iam = async {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            root.delete("auth/aws/role/web").await.expect(204);
+            let response = http_response("200 OK\r\nConnection: close", &body);
+            stream
+                .write_all(response.as_bytes())
+                .await
+                .expect("the node waits");
+            // Closing with an unread request would reset the connection.
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+        }
+    };
+    tokio::select! {
+        response = updater.post("auth/aws/role/web", json!({"bound_iam_principal_arn": web})) => response.expect(403),
+        () = iam => panic!("IAM no longer accepts connections"),
+    };
+    root.get("auth/aws/role/web").await.expect(404);
 }
