@@ -14,7 +14,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::{VaultError, invalid},
-    fields::Fields,
+    fields::{Field, Fields},
     logins::{
         DeprecatedField, TokenParameters,
         login_preconditions::{self, LoginRecord},
@@ -35,7 +35,7 @@ const DEFAULT_BASE_URL: &str = "https://api.github.com/";
 const BASE_URL_BYTES_MAX: usize = 1_024;
 const DEPRECATED_FIELDS: [DeprecatedField; 2] = [DeprecatedField::MaxTtl, DeprecatedField::Ttl];
 
-pub(crate) fn route() -> (&'static str, RouteSpec) {
+fn known_fields() -> Vec<Field> {
     let mut fields = vec![
         field(
             ORGANIZATION,
@@ -55,12 +55,16 @@ pub(crate) fn route() -> (&'static str, RouteSpec) {
         ),
     ];
     fields.extend(TokenParameters::fields(&DEPRECATED_FIELDS));
+    fields
+}
+
+pub(crate) fn route() -> (&'static str, RouteSpec) {
     let spec = RouteSpec::new("The GitHub organization, and the settings of all tokens.");
     (
         "/github/config",
         spec.read(Action::Info, read)
             .write(Action::Put, write)
-            .fields(&fields),
+            .fields(&known_fields()),
     )
 }
 
@@ -244,9 +248,12 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         && !planned_config
             .ip_address()
             .is_some_and(|address| address.is_loopback());
-    let warning =
-        is_exposed.then(|| "base_url has no TLS, so users' GitHub tokens are sent in plaintext".to_owned());
-    Ok(envelope::no_content(&call.caller, warning.as_slice()))
+    let known_names: Vec<&str> = known_fields().iter().map(|field| field.name).collect();
+    let mut warnings = fields.unknown_field_warnings(&known_names);
+    if is_exposed {
+        warnings.push("base_url has no TLS, so users' GitHub tokens are sent in plaintext".to_owned());
+    }
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
 async fn look_up_organization(call: &Call, config: &Config) -> Result<u64, VaultError> {

@@ -11,7 +11,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::{VaultError, invalid},
-    fields::Fields,
+    fields::{Field, Fields},
     logins::{login_preconditions, records},
     paths::PathParameter,
     routes::{Kind, RouteOptions, RouteSpec, field},
@@ -28,6 +28,14 @@ const DEFAULT_NAME: &str = "default";
 const NAME_BYTES_MAX: usize = 255;
 const VALUE: &str = "value";
 const VALUE_BYTES_MAX: usize = 16 * 1024;
+const FIELDS: &[Field] = &[
+    field(
+        VALUE,
+        Kind::Text,
+        "The names of the policies, separated by commas.",
+    ),
+    field("key", Kind::Text, "Not read: the path has the name.").informational(),
+];
 
 /// Teams or users.
 pub(crate) trait Subjects: Send + Sync + 'static {
@@ -127,14 +135,7 @@ pub(crate) fn routes<S: Subjects>() -> [(&'static str, RouteSpec); 3] {
         .read(Action::Info, read::<S>)
         .write(Action::Put, write::<S>)
         .delete(Action::Delete, delete::<S>)
-        .fields(&[
-            field(
-                VALUE,
-                Kind::Text,
-                "The names of the policies, separated by commas.",
-            ),
-            field("key", Kind::Text, "Not read: the path has the name.").informational(),
-        ])
+        .fields(FIELDS)
         .with_options(RouteOptions::with_existence_check(exists::<S>));
     let [list, directory, mapping] = S::ROUTES;
     [
@@ -193,7 +194,8 @@ async fn read<S: Subjects>(call: Call, key: PathParameter) -> Result<ApiResponse
 }
 
 async fn write<S: Subjects>(call: Call, key: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
-    let value = Fields::read(&body)?.string(VALUE)?.unwrap_or_default();
+    let fields = Fields::read(&body)?;
+    let value = fields.string(VALUE)?.unwrap_or_default();
     if value.len() > VALUE_BYTES_MAX {
         return Err(VaultError::field(
             VALUE,
@@ -211,7 +213,7 @@ async fn write<S: Subjects>(call: Call, key: PathParameter, body: Body) -> Resul
         })
     };
     records::change(&call, &stored_name(&key)?, update).await?;
-    Ok(envelope::no_content(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &fields.warnings(FIELDS)))
 }
 
 async fn delete<S: Subjects>(call: Call, key: PathParameter) -> Result<ApiResponse, VaultError> {

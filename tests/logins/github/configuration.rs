@@ -27,6 +27,15 @@ async fn the_configuration_names_one_organization_at_one_host() {
     }
     assert_eq!(fixture.read(CONFIG).await, config_before);
 
+    // A misspelled setting is reported.
+    for (path, name) in [
+        (CONFIG, "token_bound_cidr"),
+        ("auth/github/map/users/ada", "policies"),
+    ] {
+        let warning = format!("unrecognized parameters: [{name}]");
+        assert_error(root.post(path, json!({ name: "a" })).await, 200, &warning);
+    }
+
     // A new name without an ID locks the previous organization out. With an ID, GitHub is not asked.
     github.set_organization(7, "globex");
     github.set_user("globex", User::new(2, "hank", 7, &[]));
