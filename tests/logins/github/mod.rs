@@ -4,6 +4,7 @@ mod configuration;
 mod failures;
 mod logins;
 pub(crate) mod mock;
+mod stored_token;
 
 use conclave_testkit::{
     TestCluster,
