@@ -57,7 +57,7 @@ pub(crate) fn details(rows: &[(&str, String)]) -> String {
     let width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
     let rows = rows.iter().filter(|(_, value)| !value.is_empty());
     let lines: Vec<String> = rows
-        .map(|(label, value)| format!("{label:width$}  {}", one_line(value)))
+        .map(|(label, value)| format!("{:width$}  {}", one_line(label), one_line(value)))
         .collect();
     lines.join("\n")
 }
@@ -67,5 +67,15 @@ pub(crate) fn short_time(time: &str) -> String {
     match time.split(['.', 'Z']).next() {
         None | Some("") => "-".to_owned(),
         Some(time) => format!("{time}Z"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_claim_cannot_start_a_line() {
+        assert_eq!(details(&[("a\nsub", "root".to_owned())]), "a sub  root");
     }
 }
