@@ -54,7 +54,17 @@ fn is_missing(path: &std::path::Path) -> bool {
 /// In the config file, a profile's section is `[profile NAME]` or `[default]`.
 fn add_settings(profile: &mut Option<Profile>, text: &str, name: &str, is_config_file: bool) {
     let mut is_in_profile = false;
-    for line in text.lines().map(str::trim) {
+    // The lines that are indented below a setting without a value, such as `s3 =`, belong to that setting.
+    let mut parent_indent = None;
+    for raw_line in text.lines() {
+        let (line, indent) = (raw_line.trim(), raw_line.len() - raw_line.trim_start().len());
+        if line.is_empty()
+            || line.starts_with(['#', ';'])
+            || parent_indent.is_some_and(|parent| indent > parent)
+        {
+            continue;
+        }
+        parent_indent = None;
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_in_profile = match (section.trim().split_once([' ', '\t']), is_config_file) {
                 (Some(("profile", rest)), true) => rest.trim().trim_matches('"') == name,
@@ -65,11 +75,18 @@ fn add_settings(profile: &mut Option<Profile>, text: &str, name: &str, is_config
                 profile.get_or_insert_default();
             }
         } else if is_in_profile
-            && !line.starts_with(['#', ';'])
-            && let (Some((key, value)), Some(profile)) = (line.split_once('='), profile.as_mut())
+            && let (Some((key, value)), Some(profile)) = (line.split_once(['=', ':']), profile.as_mut())
         {
-            let value = Zeroizing::new(value.trim().to_owned());
+            parent_indent = value.is_empty().then_some(indent);
+            let value = Zeroizing::new(unquote(value.trim()).to_owned());
             profile.0.insert(key.trim().to_ascii_lowercase(), value);
         }
     }
+}
+
+/// AWS's SDK for Go removes quotes, so files that work with Terraform or Vault's CLI can have them.
+fn unquote(value: &str) -> &str {
+    let mut quotes = ['"', '\''].into_iter();
+    let inner = quotes.find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    inner.unwrap_or(value)
 }

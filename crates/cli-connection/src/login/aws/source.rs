@@ -47,7 +47,10 @@ impl KeySource {
         {
             return Ok(source);
         }
-        let given_name = profile_option.map(str::to_owned).or(variable("AWS_PROFILE"));
+        let given_name = profile_option
+            .map(str::to_owned)
+            .or(variable("AWS_PROFILE"))
+            .or(variable("AWS_DEFAULT_PROFILE"));
         let name = given_name.as_deref().unwrap_or("default");
         match Profile::read(name, variable)? {
             Some(profile) => {
@@ -87,7 +90,7 @@ fn from_variables(region: Option<&str>, variable: Environment<'_>) -> Result<Opt
         |present: &str, missing: &str| CliError::Usage(format!("{present} is set, but {missing} is not"));
     match (variable("AWS_ACCESS_KEY_ID"), secret("AWS_SECRET_ACCESS_KEY")) {
         (Some(id), Some(secret_key)) => {
-            let token = secret("AWS_SESSION_TOKEN");
+            let token = secret("AWS_SESSION_TOKEN").or_else(|| secret("AWS_SECURITY_TOKEN"));
             let token = token.as_ref().map(|token| token.as_str());
             let key = AccessKey::new("the environment", &id, &secret_key, token)?;
             return Ok(Some(KeySource::Fixed(key)));
@@ -133,7 +136,10 @@ fn from_profile(
     {
         [None, None, None] => Ok(None),
         [Some(id), Some(secret), None] => {
-            let key = AccessKey::new(&origin, id, secret, profile.get("aws_session_token"))?;
+            let token = profile
+                .get("aws_session_token")
+                .or(profile.get("aws_security_token"));
+            let key = AccessKey::new(&origin, id, secret, token)?;
             Ok(Some(KeySource::Fixed(key)))
         }
         _ => Err(CliError::Usage(format!(
@@ -234,7 +240,10 @@ mod tests {
                           [profile portal]\nsso_session = company\n[stray]\naws_access_key_id = STRAY\n\
                           [profile empty]\n";
     const CREDENTIALS: &str = "[ci]\r\n#aws_access_key_id = OLD\r\nAWS_ACCESS_KEY_ID = CI\r\naws_secret_access_key=a/b=\r\n\
-                               [admin]\naws_access_key_id = BASE\naws_secret_access_key = b\n[half]\naws_access_key_id = H\n";
+                               [admin]\naws_access_key_id = BASE\naws_secret_access_key = b\n[half]\naws_access_key_id = H\n\
+                               [colons]\naws_access_key_id: COLON\naws_secret_access_key: c=\naws_security_token: t\n\
+                               [nested]\n  s3 =\n    a = b\n  aws_access_key_id = \"QUOTED\"\n  aws_secret_access_key = 'd'\n\
+                               sts =\n  aws_access_key_id = INNER\n";
 
     /// Describes the choice, without using the source.
     fn choice(profile: Option<&str>, assignments: &str) -> String {
@@ -249,6 +258,7 @@ mod tests {
             value.map(|(_, value)| value.to_owned()).or(home)
         };
         match KeySource::choose(profile, None, &variable) {
+            Ok(KeySource::Fixed(key)) if key.session_token.is_some() => format!("session {}", key.id),
             Ok(KeySource::Fixed(key)) => format!("key {}", key.id),
             Ok(KeySource::WebIdentity(source)) => format!("web {}", source.endpoint),
             Ok(KeySource::Container(source)) => format!("container {}", source.url),
@@ -264,6 +274,14 @@ mod tests {
         for (profile, assignments, expected) in [
             (None, keys, "key ENV"),
             (Some("ci"), keys, "key CI"),
+            (None, "DEFAULT_PROFILE=ci", "key CI"),
+            (None, "PROFILE=colons DEFAULT_PROFILE=ci", "session COLON"),
+            (None, "PROFILE=nested", "key QUOTED"),
+            (
+                None,
+                "ACCESS_KEY_ID=ENV SECRET_ACCESS_KEY=s SECURITY_TOKEN=t",
+                "session ENV",
+            ),
             (None, "PROFILE=ci CONTAINER_CREDENTIALS_RELATIVE_URI=/a", "key CI"),
             (None, web, "web https://sts.eu-west-1.amazonaws.com/"),
             (
