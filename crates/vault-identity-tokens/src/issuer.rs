@@ -126,11 +126,6 @@ async fn find_base(
     })
 }
 
-/// The root namespace's `BASE`, from this node's applied state.
-pub async fn default_base(app: &AppState) -> Result<String, OperationError> {
-    Ok(find_base(app, &NamespacePath::root(), &mut Vec::new()).await?.0)
-}
-
 /// A namespace's `BASE`, from this node's applied state.
 pub async fn base(app: &AppState, namespace: &Namespace) -> Result<(String, BaseSource), OperationError> {
     find_base(app, &namespace.home, &mut Vec::new()).await

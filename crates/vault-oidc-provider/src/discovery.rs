@@ -37,6 +37,7 @@ async fn configuration(call: PublicCall, name: PathParameter) -> Result<ApiRespo
     let ProviderUrls {
         issuer,
         authorization_page,
+        source,
     } = provider.urls(&call, name.as_str()).await?;
     let scopes: Vec<&str> = provider
         .scopes_supported
@@ -62,7 +63,7 @@ async fn configuration(call: PublicCall, name: PathParameter) -> Result<ApiRespo
         "code_challenge_methods_supported": pkce::METHODS,
     });
     let response = ApiResponse::json(StatusCode::OK, &document);
-    Ok(response.with_header(CACHE_CONTROL, HeaderValue::from_static("max-age=3600")))
+    Ok(response.with_header(CACHE_CONTROL, source.cache_control()))
 }
 
 async fn public_keys(call: PublicCall, name: PathParameter) -> Result<ApiResponse, VaultError> {

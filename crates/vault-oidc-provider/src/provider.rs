@@ -19,7 +19,7 @@ use conclave_vault::{
     query,
     routes::{RouteOptions, RouteSpec},
 };
-use conclave_vault_identity_tokens::issuer;
+use conclave_vault_identity_tokens::issuer::{self, BaseSource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ const ALLOWED_CLIENT_ID: Field = field(
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Provider {
-    /// The scheme, host and port of its issuer. Empty: the cluster's.
+    /// The scheme, host and port of its issuer. Empty: the namespace's.
     issuer_base: String,
     allowed_client_ids: BTreeSet<String>,
     pub(crate) scopes_supported: BTreeSet<String>,
@@ -65,6 +65,7 @@ pub(crate) struct Provider {
 pub(crate) struct ProviderUrls {
     pub(crate) issuer: String,
     pub(crate) authorization_page: String,
+    pub(crate) source: BaseSource,
 }
 
 json_record!(Provider, "oidc provider");
@@ -97,14 +98,15 @@ impl Provider {
     }
 
     pub(crate) async fn urls<B>(&self, call: &Call<B>, name: &str) -> Result<ProviderUrls, OperationError> {
-        let base = match self.issuer_base.as_str() {
-            "" => issuer::default_base(&call.app).await?,
-            base => base.to_owned(),
+        let (base, source) = match self.issuer_base.as_str() {
+            "" => issuer::base(&call.app, &call.address.namespace).await?,
+            base => (base.to_owned(), BaseSource::Setting),
         };
         let path = format!("{}/provider/{name}", issuer::url("", &call.address.namespace));
         Ok(ProviderUrls {
             issuer: format!("{base}{path}"),
             authorization_page: format!("{base}{}/authorize", path.replacen("/v1/", "/ui/vault/", 1)),
+            source,
         })
     }
 

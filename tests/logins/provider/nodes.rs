@@ -12,6 +12,8 @@ async fn any_node_serves_a_namespace_and_a_code_is_exchanged_once() {
     let cluster = TestCluster::builder().nodes(NODES).start().await;
     let root = Vault::root(&cluster);
     root.post("sys/namespaces/team", json!({})).await.expect(200);
+    // Until the first write each node names its own address, which no cache may store.
+    assert_discovery_caching(&root, "no-store").await;
     for namespace in ["", "team/"] {
         root.post(
             &format!("{namespace}sys/auth/userpass"),
@@ -22,6 +24,8 @@ async fn any_node_serves_a_namespace_and_a_code_is_exchanged_once() {
     }
     let user = User::new(&root, "team/", "ada").await;
     let application = Application::register(&root, "team/", "wiki", json!({})).await;
+
+    assert_discovery_caching(&root, "max-age=3600").await;
 
     // Each node is asked under its own address, and one under another name.
     let discovery = application.at(0).well_known("openid-configuration").await;
@@ -123,4 +127,31 @@ async fn any_node_serves_a_namespace_and_a_code_is_exchanged_once() {
     application
         .claims(&application.sign_in(&user, json!({})).await)
         .await;
+
+    // The namespace's own address wins over the root namespace's, as it does for identity tokens.
+    for (namespace, base) in [("", "https://root.example"), ("team/", "https://team.example")] {
+        let config = format!("{namespace}identity/oidc/config");
+        root.post(&config, json!({ "issuer": base })).await.expect(200);
+        let provider = root.get(&application.provider).await.expect(200).json();
+        assert_eq!(
+            provider["data"]["issuer"],
+            format!("{base}/v1/{}", application.provider)
+        );
+    }
+
+    root.post("sys/namespaces/a%23b", json!({})).await.expect(200);
+    let path = "a%23b/identity/oidc/provider/default";
+    let provider = root.get(path).await.expect(200).json();
+    assert_eq!(
+        provider["data"]["issuer"],
+        format!("https://root.example/v1/{path}")
+    );
+}
+
+async fn assert_discovery_caching(root: &Vault, expected: &str) {
+    for issuer in ["identity/oidc", "identity/oidc/provider/default"] {
+        let path = format!("{issuer}/.well-known/openid-configuration");
+        let response = root.get(&path).await.expect(200);
+        assert_eq!(response.headers["cache-control"], expected, "{issuer}");
+    }
 }

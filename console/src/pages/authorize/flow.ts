@@ -68,7 +68,8 @@ export async function nextStep({ isLoggedIn, isConfirmed }: Progress, signal: Ab
   const response = await callProvider<{ code: string }>("authorize", { body: parameters, signal }).catch(
     (error): OAuthError => {
       if (!(error instanceof ApiError && error.isDenied)) throw error;
-      return { error: "access_denied", error_description: "the account is disabled, or its policies deny the request" };
+      const reason = "the account is disabled, belongs to another namespace, or has no policy that allows this";
+      return { error: "access_denied", error_description: reason };
     },
   );
   signal.throwIfAborted();
