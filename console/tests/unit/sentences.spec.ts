@@ -156,6 +156,23 @@ test("entries about directories, AWS logins, identity tokens and OIDC clients", 
       { action: "grant", outcome: "denied", detail: "sign-in to oidc client wiki" },
       "tried to start signing in to wiki",
     ],
+    [{ action: "grant", detail: "authorization code of ada at oidc client wiki" }, "started signing in to wiki"],
+    [
+      { action: "redeem", detail: "authorization code of ada at oidc client wiki" },
+      "used an authorization code of the client wiki (for ada)",
+    ],
+    [
+      { ...key, action: "use", detail: "ID token of ada at oidc client wiki" },
+      "signed an ID token for the client wiki (for ada)",
+    ],
+    [
+      { action: "info", detail: "userinfo of ada at oidc client wiki" },
+      "read a user's claims for the client wiki (for ada)",
+    ],
+    [
+      { action: "login", outcome: "denied", detail: "auth/ldap/login as ada signed in to oidc client wiki" },
+      "tried to log in as ada signed in to oidc client wiki (with ldap)",
+    ],
   ];
   for (const [fields, expected] of cases) expect(words(fields)).toBe(expected);
 });

@@ -104,7 +104,8 @@ export function loginOptions({ login, auth_path, provider }: ReturnType<typeof l
   if (login.method === "approle") return ["--approle", path];
   if (login.method === "aws") {
     return [
-      [option("--aws", login.principal_arn || "ARN"), !!login.by_name && "--by-name", path],
+      [option("--aws", login.principal_arn || "ARN"), !!login.by_name && "--by-name"],
+      [login.by_name === false && "--by-id", path],
       [option("--aws-server-id", provider.server_id), option("--aws-access-key", provider.access_key)],
       [provider.secret_key && ["--aws-secret-key-file", "FILE"], option("--aws-endpoint", provider.url)],
     ];
