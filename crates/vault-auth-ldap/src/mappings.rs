@@ -1,6 +1,6 @@
 //! `groups/` and `users/`: the policies of the directory's groups and users.
 
-use crate::config::Config;
+use crate::{config::Config, names::leading_dn_value};
 use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action::{Delete, Info, List, Put};
@@ -45,6 +45,11 @@ trait Mapping: Record {
     fn from_fields(fields: &Fields, config: &Config) -> Result<Self, VaultError>;
 
     fn render(&self) -> Value;
+
+    /// A warning about a name that a login is unlikely to have.
+    fn name_warning(_name: &str) -> Option<String> {
+        None
+    }
 }
 
 impl Mapping for GroupMapping {
@@ -58,6 +63,13 @@ impl Mapping for GroupMapping {
 
     fn render(&self) -> Value {
         json!({"policies": self.policies})
+    }
+
+    fn name_warning(name: &str) -> Option<String> {
+        let common_name = leading_dn_value(name, "cn")?;
+        Some(format!(
+            "a login reports a group by its name and not by its DN, so this mapping probably applies to nobody: map {common_name:?} instead"
+        ))
     }
 }
 
@@ -189,7 +201,9 @@ async fn write<M: Mapping>(call: Call, name: PathParameter, body: Body) -> Resul
     let (fields, (config, name)) = (Fields::read(&body)?, resolve(&call, &name).await?);
     M::from_fields(&fields, &config)?;
     records::change(&call, &name, |_| M::from_fields(&fields, &config)).await?;
-    Ok(envelope::no_content(&call.caller, &fields.warnings(M::FIELDS)))
+    let mut warnings = fields.warnings(M::FIELDS);
+    warnings.extend(M::name_warning(&name));
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
 async fn delete<M: Mapping>(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {

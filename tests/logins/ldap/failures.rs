@@ -2,15 +2,19 @@
 
 use super::{
     fixture::{Fixture, Mount, direct, merged},
-    server::{BIND_PASSWORD, password_of},
+    server::{BIND_PASSWORD, GROUP_DN, password_of},
 };
 use conclave_testkit::{TestCluster, requests::metric, vault::Vault};
 use futures::future::join_all;
 use serde_json::json;
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
+    io::{AsyncReadExt, AsyncWriteExt, copy},
+    net::{TcpListener, TcpStream},
+    time::sleep,
 };
 
 /// A server that responds to the first request with fixed bytes, and then repeats others endlessly.
@@ -43,6 +47,28 @@ impl FaultyServer {
         });
         server
     }
+}
+
+/// Starts a proxy for one connection that delays the search for groups. Returns its URL.
+async fn start_slow_proxy(url: String, delay: Duration) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy_url = format!("ldap://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let (mut requests, mut client) = listener.accept().await.unwrap().0.into_split();
+        let stream = TcpStream::connect(url.trim_start_matches("ldap://"))
+            .await
+            .unwrap();
+        let (mut responses, mut server) = stream.into_split();
+        tokio::spawn(async move { copy(&mut responses, &mut client).await });
+        let mut buffer = [0; 4_096];
+        while let Ok(length @ 1..) = requests.read(&mut buffer).await {
+            if String::from_utf8_lossy(&buffer[..length]).contains(GROUP_DN) {
+                sleep(delay).await;
+            }
+            let _ = server.write_all(&buffer[..length]).await;
+        }
+    });
+    proxy_url
 }
 
 /// The response with this tag and result code to the first request.
@@ -112,7 +138,14 @@ async fn a_faulty_server_fails_the_login_with_its_cause() {
             .await;
         mount.assert_fails("did not respond in time").await;
     };
-    tokio::join!(join_all(checks), silent_tls);
+    // Each of four servers has 5 s, but one that has accepted the password may use the time of all.
+    let slow_groups = async {
+        let proxies = (0..4).map(|_| start_slow_proxy(fixture.directory.url(), Duration::from_millis(5_100)));
+        let url = join_all(proxies).await.join(",");
+        let mount = fixture.mount("slow", json!({"url": url})).await;
+        assert!(mount.policies("bob").await.contains("ops"));
+    };
+    tokio::join!(join_all(checks), silent_tls, slow_groups);
     assert_eq!(
         metric(&fixture.cluster, 0, "conclave_ldap_server_failures_total").await,
         19.0

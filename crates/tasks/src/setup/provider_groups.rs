@@ -39,6 +39,11 @@ pub(crate) async fn find_or_create(
 ) -> Result<Vec<String>, TaskError> {
     let mut ids = Vec::new();
     for name in names {
+        if mount.kind == "ldap" && name.to_lowercase().starts_with("cn=") {
+            plan.warn(format!(
+                "an LDAP login reports a group by its name and not by its DN, so {name:?} probably matches nobody: give only its cn"
+            ));
+        }
         let lookup = find(api, mount, name).await;
         match plan.permissions.tolerate(LOOKUP_PATH, "update", lookup)? {
             Some(group) => {

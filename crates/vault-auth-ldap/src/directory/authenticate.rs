@@ -118,11 +118,10 @@ impl Directory {
                 continue;
             }
             let share = time_left / u32::try_from(indexes.len() - position).unwrap_or(1);
-            let result = match self
-                .connect(server, share.max(SERVER_TIME_MIN).min(time_left))
-                .await
-            {
+            let share = share.max(SERVER_TIME_MIN).min(time_left);
+            let result = match self.connect(server, share).await {
                 Ok(mut session) => {
+                    session.reserved_time = time_left - share;
                     let result = session.authenticate(typed_name, password, lockout).await;
                     session.close();
                     result

@@ -4,15 +4,23 @@ use crate::{
     config::Config,
     protocol::{Connection, Entry, Filter, LdapError, Outcome, Scope, Search},
 };
+use std::{mem, time::Duration};
 
 pub(crate) struct Session<'a> {
     pub(super) config: &'a Config,
     pub(super) connection: Connection,
+    /// The other servers' share of the time, which this one gets once it has accepted the password. A search for nested
+    /// groups can take longer than one share, and would be as slow at the others.
+    pub(super) reserved_time: Duration,
 }
 
 impl<'a> Session<'a> {
     pub(super) fn new(config: &'a Config, connection: Connection) -> Self {
-        Self { config, connection }
+        Self {
+            config,
+            connection,
+            reserved_time: Duration::ZERO,
+        }
     }
 
     /// Binds as the service account, or anonymously if there is none.
@@ -45,7 +53,9 @@ impl<'a> Session<'a> {
         if outcome.rejects_credentials() {
             return Ok(false);
         }
-        require_success("the user's bind", outcome).map(|()| true)
+        require_success("the user's bind", outcome)?;
+        self.connection.add_time(mem::take(&mut self.reserved_time));
+        Ok(true)
     }
 
     /// A search without a size limit or paging.

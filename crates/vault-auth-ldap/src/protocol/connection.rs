@@ -183,6 +183,11 @@ impl Connection {
         within(self.timeouts.request, &mut self.timeouts.total, search).await
     }
 
+    /// Allows more time for all remaining waits together.
+    pub(crate) fn add_time(&mut self, time: Duration) {
+        self.timeouts.total += time;
+    }
+
     /// Tells the server that the connection closes, if that needs no waiting.
     pub(crate) fn close(mut self) {
         let _ = self.channel.send(&Request::unbind()).now_or_never();
