@@ -6,6 +6,7 @@ use crate::{
     ldap::server::Directory,
 };
 use serde_json::json;
+use std::net::TcpListener;
 
 #[tokio::test]
 async fn ldap_mappings_and_lockout_apply_to_logins() {
@@ -57,6 +58,28 @@ async fn ldap_mappings_and_lockout_apply_to_logins() {
         administrator.assert_fails(script, code, part).await;
     }
 
+    // Directory tools show a group as its DN.
+    for (command, part) in [
+        ("auth map ldap --policy a --group", "map \"dev\" instead"),
+        ("team add dev --read dev/ --sso-group", "give only its cn"),
+    ] {
+        let script = format!("conclave {command} CN=dev,ou=groups,dc=example,dc=com");
+        assert_contains(administrator.text(&script).await, &[part]);
+    }
+    administrator
+        .assert_fails(
+            "conclave user offboard bob --dry-run",
+            3,
+            "LDAP or GitHub account that has not logged in",
+        )
+        .await;
+    user.assert_fails(
+        r"printf 'bob-password\n\n' | conclave login --username bob",
+        4,
+        "an extra line break",
+    )
+    .await;
+
     administrator
         .text("conclave auth tune ldap --lockout-threshold 1 --lockout-counter-reset 2h")
         .await;
@@ -74,6 +97,19 @@ async fn ldap_mappings_and_lockout_apply_to_logins() {
         user.json(&ldap_login("carol")).await["policies"],
         json!(["c", "default"])
     );
+
+    // A directory that hangs is not reported as a failure of the node alone.
+    let silent_listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("ldap://{}", silent_listener.local_addr().unwrap());
+    root.post("auth/ldap/config", json!({"url": url}))
+        .await
+        .expect(200);
+    user.assert_fails(
+        &(ldap_login("carol") + " --timeout 2s"),
+        6,
+        "waiting for the directory",
+    )
+    .await;
 }
 
 #[tokio::test]

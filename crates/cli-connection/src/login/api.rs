@@ -84,7 +84,14 @@ impl AuthMount {
             .client
             .post_once(&format!("{}/{route}", self.prefix), body)
             .await;
-        IssuedToken::from_response(&response.map_err(ClientError::of_reading)?)
+        let response = response.map_err(|error| match error {
+            // The node has the request, and by default waits longer for a directory than the CLI waits for the node.
+            ClientError::OutcomeUnknown(reason) => ClientError::Unavailable(format!(
+                "{reason}; the node may still be waiting for the directory, GitHub or AWS. With --timeout 30s it reports the cause"
+            )),
+            other => other,
+        });
+        IssuedToken::from_response(&response?)
     }
 }
 

@@ -123,7 +123,7 @@ impl Method {
         match (self, is_forbidden) {
             (Self::Userpass | Self::Ldap, false) => "check the user name and the password, and try again",
             (Self::Userpass | Self::Ldap, true) => {
-                "by default, after five failed logins a user is locked out for 15 minutes, and a user may be limited to \
+                "by default, after five failed logins a user is locked out for 15 minutes, and a user may be disabled or limited to \
                  other addresses; wait, or ask an administrator"
             }
             (Self::Github, _) => {
@@ -133,7 +133,12 @@ impl Method {
                 "check --role, --aws-server-id and --aws-region, and whether that role is bound to the principal that `aws sts \
                  get-caller-identity` prints"
             }
-            (Self::Approle, _) => "check the role ID, and whether the secret ID has expired or is used up",
+            (Self::Approle, true) => {
+                "check the role ID and the secret ID. The role may be locked out after failed logins, or limited to other addresses"
+            }
+            (Self::Approle, false) => {
+                "check the role ID, and whether the secret ID has expired or is used up"
+            }
             (Self::Jwt | Self::Kubernetes, _) => {
                 "check --role, and whether the JWT is current and matches that role"
             }
@@ -346,7 +351,14 @@ impl LoginOptions {
             Method::Ldap => mount.log_in_at_provider(&route, &body).await,
             _ => mount.log_in(&route, &body).await,
         };
-        result.map_err(|error| self.explain(error))
+        result.map_err(|error| match error {
+            // An editor's extra line is invisible, and each further attempt counts towards the lockout.
+            CliError::Client(ClientError::Invalid(reason)) if password.trim() != password => {
+                let note = "the password that was read starts or ends with a space or an extra line break";
+                self.explain(ClientError::Invalid(format!("{reason} ({note})")).into())
+            }
+            other => self.explain(other),
+        })
     }
 
     pub(super) async fn log_in_with_github(

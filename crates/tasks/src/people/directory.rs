@@ -231,7 +231,7 @@ pub(super) async fn resolve(inquiry: &Inquiry, name: &str) -> Result<Account, Ta
         [] => Err(TaskError::not_found(match inquiry.unknown().first() {
             None => format!(
                 "no one is called {name:?} in this namespace; see `conclave user list`. People who have only a certificate, \
-                 a tailnet login or an unused single sign-on account are not known here, and may still have access"
+                 a tailnet login, or a single sign-on, LDAP or GitHub account that has not logged in are not known here, and may still have access"
             ),
             Some(unknown) => format!("no one that you can see is called {name:?}. {unknown}"),
         })),
