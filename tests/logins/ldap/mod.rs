@@ -9,6 +9,7 @@ mod fixture;
 mod groups;
 mod manual;
 mod names;
+mod principal_names;
 mod reference;
 mod renewal;
 pub(crate) mod server;

@@ -130,10 +130,20 @@ async fn check_wrong_value(
         .filter_map(|(name, kind)| Some((name.clone(), valid_value(kind)?)))
         .collect();
     among_others.insert(field.to_owned(), value.clone());
+    // These routes of an OIDC provider have OAuth's error format.
+    let message_pointer = match at.1.strip_prefix("identity/oidc/provider/there/") {
+        Some("check" | "token") => "/error_description",
+        _ => "/errors/0",
+    };
     for body in [alone, among_others.into()] {
         let response = send_body(vault, at, &body).await;
         let (status, response_text) = (response.status, response.text());
-        if status != 400 || response.json()["errors"][0].as_str().is_none() {
+        if status != 400
+            || !response
+                .json()
+                .pointer(message_pointer)
+                .is_some_and(Value::is_string)
+        {
             return Some(format!("{at:?} {body}: {status} {response_text}"));
         }
         if response_text.contains(field) {

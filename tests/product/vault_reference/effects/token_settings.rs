@@ -30,7 +30,8 @@ async fn token_settings_apply_to_aws_logins() {
     let (_cluster, root) = start().await;
     enable(&root, "aws").await;
     let sts = aws_stub::StubSts::start().await;
-    write(&root, "auth/aws/config/client", sts.client_config()).await;
+    let config = json!({"sts_endpoint": sts.url, "iam_endpoint": sts.url});
+    write(&root, "auth/aws/config/client", config).await;
     let role = json!({"bound_iam_principal_arn": aws_stub::USER_ARN, "resolve_aws_unique_ids": false});
     let log_in = async || root.post("auth/aws/login", aws_stub::made_up_login("web")).await;
     assert_settings_apply(&root, "auth/aws/role", role, log_in).await;
