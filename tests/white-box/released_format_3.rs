@@ -126,8 +126,10 @@ async fn an_engine_with_keys_is_mounted_only_after_every_node_is_upgraded() {
         .await
         .expect(204);
     let writes = gated_identity_writes();
-    for (path, body) in &writes {
-        let rejection = root.post(path, body.clone()).await.expect(400).text();
+    // Each rejection waits a few seconds for the upgrade, so the requests are concurrent.
+    let requests = writes.iter().map(|(path, body)| root.post(path, body.clone()));
+    for ((path, _), response) in writes.iter().zip(futures::future::join_all(requests).await) {
+        let rejection = response.expect(400).text();
         assert!(
             rejection.contains("once every node runs this version"),
             "{path}: {rejection}"
