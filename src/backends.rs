@@ -39,6 +39,7 @@ pub(crate) static CERTIFICATE_ENGINES: &[&CertificateEngine] = &[
 pub(crate) fn register_metrics() {
     conclave_vault_auth_aws::register_metrics();
     conclave_vault_auth_github::register_metrics();
+    conclave_vault_auth_ldap::register_metrics();
     conclave_vault_database::register_metrics();
     conclave_vault_identity_tokens::register_metrics();
     conclave_vault_oidc_provider::metric_definitions::describe();

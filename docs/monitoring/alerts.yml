@@ -450,7 +450,7 @@ groups:
           sum by (job, method) (
             label_replace(increase(conclave_ldap_authentications_total{outcome="failed"}[10m]), "method", "ldap", "", "")
               or label_replace(increase(conclave_aws_logins_total{outcome="unavailable"}[10m]), "method", "aws", "", "")
-              or label_replace(increase(conclave_github_requests_total{result=~"failed|rate_limited"}[10m]), "method", "github", "", "")
+              or label_replace(increase(conclave_github_requests_total{outcome=~"failed|rate_limited"}[10m]), "method", "github", "", "")
           ) > 3
         for: 5m
         labels:

@@ -940,7 +940,7 @@ tests:
         values: 0x19 2+2x9 20x20
       - series: 'conclave_aws_logins_total{job="conclave",instance="a",outcome="unavailable"}'
         values: 0x19 2+2x9 20x20
-      - series: 'conclave_github_requests_total{job="conclave",instance="b",result="rate_limited"}'
+      - series: 'conclave_github_requests_total{job="conclave",instance="b",outcome="rate_limited"}'
         values: 0x19 2+2x9 20x20
     alert_rule_test:
       - alertname: ConclaveLoginProviderFailing

@@ -1,6 +1,6 @@
 //! Requests to GitHub's REST API. No error quotes a response, because unauthenticated callers read it.
 
-use crate::metric_definitions::{RequestResult, count_request};
+use crate::metric_definitions::{RequestOutcome, count_request};
 use bytes::Bytes;
 use conclave_api::AppState;
 use conclave_connector::{Connector, HttpClient, HttpResponse};
@@ -177,12 +177,12 @@ impl<'a> Client<'a> {
             Ok((value, response.into_parts().0.headers))
         });
         count_request(match &result {
-            Ok(_) => RequestResult::Ok,
+            Ok(_) => RequestOutcome::Ok,
             Err(GitHubError::Unauthenticated | GitHubError::Forbidden | GitHubError::NeedsSso) => {
-                RequestResult::Rejected
+                RequestOutcome::Rejected
             }
-            Err(GitHubError::RateLimited(_)) => RequestResult::RateLimited,
-            Err(GitHubError::NotFound | GitHubError::Failed(_)) => RequestResult::Failed,
+            Err(GitHubError::RateLimited(_)) => RequestOutcome::RateLimited,
+            Err(GitHubError::NotFound | GitHubError::Failed(_)) => RequestOutcome::Failed,
         });
         result
     }

@@ -6,14 +6,14 @@ const REQUESTS: &str = "conclave_github_requests_total";
 
 /// How a request to GitHub ended.
 #[derive(Clone, Copy)]
-pub(crate) enum RequestResult {
+pub(crate) enum RequestOutcome {
     Ok,
     Rejected,
     RateLimited,
     Failed,
 }
 
-impl RequestResult {
+impl RequestOutcome {
     const ALL: [Self; 4] = [Self::Ok, Self::Rejected, Self::RateLimited, Self::Failed];
 
     fn label(self) -> &'static str {
@@ -31,13 +31,13 @@ pub fn register() {
     describe_counter!(
         REQUESTS,
         Unit::Count,
-        "Requests of this node to GitHub's API, by result: ok, rejected, rate_limited or failed"
+        "Requests of this node to GitHub's API, by outcome: ok, rejected, rate_limited or failed"
     );
-    for result in RequestResult::ALL {
-        counter!(REQUESTS, "result" => result.label()).increment(0);
+    for outcome in RequestOutcome::ALL {
+        counter!(REQUESTS, "outcome" => outcome.label()).increment(0);
     }
 }
 
-pub(crate) fn count_request(result: RequestResult) {
-    counter!(REQUESTS, "result" => result.label()).increment(1);
+pub(crate) fn count_request(outcome: RequestOutcome) {
+    counter!(REQUESTS, "outcome" => outcome.label()).increment(1);
 }

@@ -26,6 +26,8 @@ mod permissions;
 mod protocol;
 mod renewal;
 
+pub use metric_definitions::register_metrics;
+
 use conclave_cluster::apply::KEY_USES;
 use conclave_service::mounts::{Engine, EngineType};
 use conclave_vault::{

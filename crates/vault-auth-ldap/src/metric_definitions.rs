@@ -18,7 +18,8 @@ pub(crate) enum Verdict {
 const VERDICTS: [&str; 3] = ["accepted", "rejected", "failed"];
 const CAUSES: [&str; 5] = ["connection", "tls", "timeout", "response", "operation"];
 
-pub(crate) fn register() {
+/// Describes the metrics, and exports them at zero, so that the first failure shows as an increase.
+pub fn register_metrics() {
     describe_counter!(
         AUTHENTICATIONS,
         Unit::Count,

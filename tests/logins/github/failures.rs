@@ -90,7 +90,7 @@ async fn a_failed_login_names_its_cause() {
     renew(&client).await.expect(200);
     let metrics = metrics(&fixture.cluster, 0).await;
     assert!(
-        metrics.contains("conclave_github_requests_total{result=\"rate_limited\"} 3\n"),
+        metrics.contains("conclave_github_requests_total{outcome=\"rate_limited\"} 3\n"),
         "{metrics}"
     );
 

@@ -11,7 +11,6 @@ pub(crate) use users::UserSearch;
 
 use crate::{
     config::{Config, Server},
-    metric_definitions,
     protocol::{Connection, LdapError, Timeouts, Transport},
 };
 use conclave_api::AppState;
@@ -65,7 +64,6 @@ impl Directory {
         let memory = match &*stored_memory {
             Some(memory) if memory.config == *config => memory.clone(),
             _ => {
-                metric_definitions::register();
                 let memory = Memory {
                     config: config.clone(),
                     tls: Arc::new(config.tls()?),
