@@ -34,6 +34,9 @@ async fn a_service_account_finds_users_by_their_upn_or_account_name() {
         "alice"
     );
     mount.assert_rejects("a.example", "wrong").await;
+    // With a service account, only a mount with a custom filter searches for the account name.
+    let filter = "(|({{.UserAttr}}={{.Username}})(mail=alice@example.com))";
+    mount.configure(json!({ "userfilter": filter })).await;
     mount.assert_rejects("aexample", &password).await;
 
     mount
