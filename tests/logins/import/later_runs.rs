@@ -6,7 +6,7 @@ use super::{
     sessions::{REDIRECT_URI, describe, github_user, identity_claims, ldap_user, sign_in},
     start_github, text,
 };
-use crate::ldap::server::{BIND_PASSWORD, Directory};
+use crate::ldap::server::{BIND_PASSWORD, Directory, USER_DN};
 use conclave_testkit::{
     BINARY, TestCluster, loopback::unique_address, programs::assert_succeeded, repository,
 };
@@ -18,6 +18,36 @@ const AWS_CLIENT: &str = "auth/aws/config/client";
 const AWS_ROLE: &str = "auth/aws/role/builds";
 const CLIENT: &str = "identity/oidc/client/grafana";
 const SIGNING_KEY: &str = "identity/oidc/key/tools/private-key not_copied";
+/// The objects of [`write_rejected_values`].
+const REJECTED: [&str; 6] = [
+    "auth/url/config",
+    "auth/tls/config",
+    "auth/filter/config",
+    "auth/aws/role/anyone",
+    "identity/oidc/client/relative",
+    "identity/oidc/client/fragment",
+];
+
+/// Writes values that Vault stores and Conclave rejects.
+async fn write_rejected_values(vault: &Api, directory: &Directory) {
+    let url = directory.url();
+    let bodies = [
+        json!({"url": format!("{url}/dc=example,dc=com"), "userdn": USER_DN}),
+        json!({"url": url, "userdn": USER_DN, "tls_min_version": "tls10", "tls_max_version": "tls11"}),
+        json!({"url": url, "userdn": USER_DN, "userfilter": "(objectClass=person)"}),
+        json!({"bound_iam_principal_arn": "*", "resolve_aws_unique_ids": false}),
+        json!({"key": "tools", "redirect_uris": "example.com/callback"}),
+        json!({"key": "tools", "redirect_uris": "https://example.com/#/callback"}),
+    ];
+    for (path, body) in REJECTED.into_iter().zip(bodies) {
+        if let Some(mount) = path.strip_suffix("/config") {
+            vault
+                .write(&format!("sys/{mount}"), json!({"type": "ldap"}))
+                .await;
+        }
+        vault.write(path, body).await;
+    }
+}
 
 async fn configure_logins(vault: &Api, directory: &Directory, github_url: &str) {
     vault
@@ -180,6 +210,8 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
         (&json!(["staff"]), &Value::Null)
     );
 
+    write_rejected_values(vault, &directory).await;
+
     // A mapping that the token cannot read may be a denial, so its mount stays closed.
     let token = source_token(
         vault,
@@ -187,16 +219,32 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
     )
     .await;
     let import = Import::new(&cluster, &vault.url, &token);
-    let plan = import.report(&["--dry-run"], 4).await;
+    let plan = import.report(&["--dry-run"], 5).await;
     let github_requests = github.requests();
-    let report = import.report(&[], 4).await;
+    let report = import.report(&[], 5).await;
     assert_eq!(plan.json["counts"], report.json["counts"]);
     assert_eq!(report.status("auth/github/config"), "unreadable");
     assert!(github_user(conclave, "octocat").await.is_none());
     assert!(!report.json.to_string().contains(&text(&client["client_secret"])));
 
+    for path in REJECTED {
+        assert_eq!(
+            [plan.status(path), report.status(path)],
+            ["rejected"; 2],
+            "{path}"
+        );
+        let mount = path.strip_suffix("/config").map(|mount| format!("sys/{mount}"));
+        vault.delete(mount.as_deref().unwrap_or(path)).await;
+        if let Some(mount) = mount {
+            conclave.delete(&mount).await;
+        }
+    }
+    import.report(&[], 4).await;
+
     source_token(vault, "").await;
     let report = import.report(&[], 0).await;
+    let notes = report.json["notes"].to_string();
+    assert!(notes.contains("auth/ldap has case_sensitive_names"), "{notes}");
     assert_eq!(github.requests(), github_requests);
     let mut open_items = vec![
         "auth/aws/config/client secret_key",
@@ -224,6 +272,18 @@ async fn logins_and_oidc_clients_move_and_follow_the_source() {
     // One credential comes from the report's command, the other from a file.
     fs::write(cluster.path().join("bindpass.txt"), BIND_PASSWORD).expect("the file is written");
     run_in_shell(&cluster, report.conclave_command(LDAP_CONFIG));
+    // That command is not a conflict with a later change at the source, but another network would be.
+    vault.write(LDAP_CONFIG, json!({"token_ttl": "3h"})).await;
+    for (networks, code, status) in [(json!(["127.0.0.0/8"]), 5, "conflict"), (json!([]), 0, "updated")] {
+        conclave
+            .write(LDAP_CONFIG, json!({ "token_bound_cidrs": networks }))
+            .await;
+        assert_eq!(
+            import.report(&["--dry-run"], code).await.status(LDAP_CONFIG),
+            status
+        );
+    }
+    vault.write(LDAP_CONFIG, json!({"token_ttl": 0})).await;
     let credentials = import.file(&json!({AWS_CLIENT: {"secret_key": "HIDDEN"}}).to_string());
     let report = import.report(&["--credentials", &credentials], 0).await;
     report.assert_statuses(&[(LDAP_CONFIG, "unchanged"), (AWS_CLIENT, "updated")]);

@@ -7,6 +7,7 @@ use super::{
     ledger::Record,
     namespace::NamespaceCopy,
     options::Choice,
+    rejections,
 };
 use crate::{
     report::Status,
@@ -227,6 +228,9 @@ impl<'a> NamespaceCopy<'a> {
             return Ok(Written::Skipped);
         }
         if self.run.options.is_dry_run {
+            if let Some(reason) = rejections::predict(&self.source, object, &change.source_fields) {
+                return Ok(Written::Rejected(reason));
+            }
             return Ok(Written::Stored {
                 fields: Some(change.source_fields.clone()),
                 warnings: Vec::from_iter(

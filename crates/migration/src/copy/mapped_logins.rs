@@ -5,6 +5,7 @@
 
 use super::{
     change::{Change, Decision},
+    fields::{differences, digest},
     mounts::is_set,
     namespace::NamespaceCopy,
     roles::{staged_copy, staged_fields},
@@ -13,6 +14,7 @@ use super::{
 use crate::{
     compare::PermissionComparison,
     report::{MissingCredential, Status},
+    server::full_path,
     snapshot::{CONFIG_ROLE, Fields, Gap, Object, mapping_policies, role_policies},
 };
 use conclave_client::ClientError;
@@ -139,10 +141,38 @@ impl<'a> NamespaceCopy<'a> {
         if lacks_password && (change.decision != Decision::Unchanged || self.is_staged(&object)) {
             change = self.plan(object, staged_fields(&fields), is_unfinished);
             notes.push("it has no bindpass yet".to_owned());
+        } else if matches!(change.decision, Decision::Held(Status::Conflict, _))
+            && self.is_only_activated(&object, &fields)
+        {
+            change.decision = Decision::Update;
         }
         account.add_to(&mut change);
         change.notes.extend(notes);
         Some((change, lacks_password))
+    }
+
+    /// Whether the only change in Conclave is that of the report's command, which sets the source's `token_bound_cidrs`.
+    fn is_only_activated(&self, config: &Object, source_fields: &Fields) -> bool {
+        let imported_digest = self.record(config).and_then(|record| record.digest.as_ref());
+        config.get(&self.destination).is_some_and(|stored| {
+            let different_fields = differences(config, source_fields, &stored);
+            imported_digest == Some(&digest(config, &staged_fields(&stored)))
+                && !different_fields.iter().any(|name| name == "token_bound_cidrs")
+        })
+    }
+
+    /// The comparison cannot see how the directory spells a name.
+    fn note_case_sensitive_users(&mut self, path: &str) {
+        let mount = &self.source.auth_mounts[path];
+        let is_case_sensitive = |config: &Fields| is_set(config, "case_sensitive_names");
+        let has_users = mount.entries.keys().any(|route| route.starts_with("users/"));
+        if has_users && mount.config.as_ref().is_some_and(is_case_sensitive) {
+            self.report.note(format!(
+                "{} has case_sensitive_names. The source selects a user's mapping by the name as it is typed, and Conclave by \
+                 the directory's spelling. Rename each mapping that is spelled differently, or its grants and denials do not apply.",
+                full_path(&self.source.path, &format!("auth/{path}"))
+            ));
+        }
     }
 
     pub(super) async fn copy_mapped_mounts(
@@ -151,6 +181,7 @@ impl<'a> NamespaceCopy<'a> {
     ) -> Result<(), ClientError> {
         for mount in mounts {
             self.start_step("copying", &format!("auth/{}", mount.path), mount.mappings.len());
+            self.note_case_sensitive_users(&mount.path);
             self.copy_mapped_mount(mount).await?;
         }
         Ok(())

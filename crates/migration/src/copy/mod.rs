@@ -12,6 +12,7 @@
 //! | `aws_logins` | the configuration of AWS auth mounts, and what is special about their roles |
 //! | `service_account` | the account with which an auth mount logs in to its directory or to AWS |
 //! | `oidc` | identity tokens and the OIDC provider |
+//! | `rejections` | the values that a dry run reports as rejected |
 //! | `login_blocks` | the roles that must wait for an entity or a group |
 //! | `unsupported`, `server_settings` | features that Conclave lacks |
 //! | `audit_devices` | compares audit devices, and enables none |
@@ -54,6 +55,7 @@ mod pki;
 mod policies;
 mod prune;
 mod quotas;
+mod rejections;
 mod revoked_credentials;
 mod roles;
 mod secrets;
