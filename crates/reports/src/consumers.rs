@@ -9,6 +9,7 @@ use crate::{
     ReportError, ReportJob, ReportOutput,
     current_state::{CurrentSecret, decrypt_name},
     log_scan::scan_log,
+    signing_version::{is_identity_key, signing_version},
 };
 use conclave_audit::PlainRecord;
 use conclave_audit_search::{AuditSearch, FoundEntry, LogSnapshot, Selector};
@@ -31,6 +32,7 @@ use std::{
     mem,
     net::SocketAddr,
     sync::Arc,
+    time::Duration,
 };
 use tokio::time::Instant;
 
@@ -43,6 +45,10 @@ struct Consumers {
     since_ms: u64,
     /// Whether a filter needs an audit entry. Usage then only updates the consumers that have one.
     filters_callers: bool,
+    /// Looks up the records of keys. `None`: an identity key's active version is unknown.
+    key_operations: Option<Arc<Operations>>,
+    /// The time limit of each such lookup.
+    lookup_timeout: Duration,
 }
 
 /// The readers by secret. A secret that was destroyed and created again under its name counts as one.
@@ -100,15 +106,45 @@ const READERS_MAX: usize = 300_000;
 const PAGE_SECRETS: usize = 1000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Validates the filters and prepares the report. The caller must already be authorized.
+/// Like [`prepare_consumers_with_keys`], for a report that shows no active version of an identity key.
 pub fn prepare_consumers<'a>(
     operations: &'a Operations,
+    search: &'a AuditSearch,
+    caller: &'a Caller,
+    selection: AuditSelection,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
+    prepare(operations, None, search, caller, selection, deadline)
+}
+
+/// Validates the filters and prepares the report. The caller must already be authorized.
+pub fn prepare_consumers_with_keys<'a>(
+    operations: &'a Arc<Operations>,
+    search: &'a AuditSearch,
+    caller: &'a Caller,
+    selection: AuditSelection,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
+    prepare(
+        operations,
+        Some(operations.clone()),
+        search,
+        caller,
+        selection,
+        deadline,
+    )
+}
+
+fn prepare<'a>(
+    operations: &'a Operations,
+    key_operations: Option<Arc<Operations>>,
     search: &'a AuditSearch,
     caller: &'a Caller,
     mut selection: AuditSelection,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
     Box::pin(async move {
+        let lookup_timeout = deadline.saturating_duration_since(Instant::now());
         if selection.secret.is_none() {
             return Err(ReportError::invalid("secret: the consumers report requires one"));
         }
@@ -139,6 +175,8 @@ pub fn prepare_consumers<'a>(
             reads,
             since_ms: selection.since_ms.unwrap_or(0),
             filters_callers: caller_filters.iter().any(|filter| filter.is_some()),
+            key_operations,
+            lookup_timeout,
         };
         let job: ReportJob = Box::new(move |output| consumers.run(output));
         Ok(job)
@@ -275,8 +313,7 @@ impl Consumers {
         readers: SecretReaders,
         output: &mut ReportOutput,
     ) -> Result<(), ReportError> {
-        let current = CurrentSecret::by_name(&self.snapshot, name)?;
-        let active_version = current.and_then(|secret| secret.active_version());
+        let active_version = self.active_version(name, output)?;
         for (consumer, last_uses) in readers {
             for ((address, _), last_use) in last_uses {
                 let mut row = ConsumerRow::default();
@@ -297,6 +334,20 @@ impl Consumers {
             }
         }
         output.keep_alive()
+    }
+
+    /// The version that a consumer gets today.
+    fn active_version(&self, name: &FullName, output: &ReportOutput) -> Result<Option<Version>, ReportError> {
+        if !is_identity_key(name) {
+            let current = CurrentSecret::by_name(&self.snapshot, name)?;
+            return Ok(current.and_then(|secret| secret.active_version()));
+        }
+        match &self.key_operations {
+            Some(operations) => {
+                signing_version(operations, name, output, Instant::now() + self.lookup_timeout)
+            }
+            None => Ok(None),
+        }
     }
 
     fn notices(&self, polls: &PollCoverage) -> Vec<String> {

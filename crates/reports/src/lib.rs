@@ -8,6 +8,7 @@
 //! | `consumers` | who reads a secret |
 //! | `log_scan` | scans the audit log with progress |
 //! | `current_state` | what became of a secret and its versions |
+//! | `signing_version` | which version of an identity key signs |
 //! | `error` | why a report failed |
 //!
 //! The `access` and `stale` reports use `output` from their handlers in the native API.
@@ -23,8 +24,9 @@ mod error;
 mod exposure;
 mod log_scan;
 mod output;
+mod signing_version;
 
-pub use consumers::prepare_consumers;
+pub use consumers::{prepare_consumers, prepare_consumers_with_keys};
 pub use error::ReportError;
 pub use exposure::{
     ValueAccess, is_ca_store, prepare_exposure, prepare_exposure_with, prepare_exposure_with_writes,

@@ -118,6 +118,12 @@ async fn a_token_has_the_claims_of_its_role_and_is_audited() {
         exposure.contains("identity") && exposure.contains("sign"),
         "{exposure}"
     );
+    // Version 2 is published, and does not sign yet.
+    let consumers = cluster.succeed(&["--json", "report", "consumers", "k", "--mount", "identity"]);
+    assert!(
+        consumers.contains(r#""version":1,"active_version":1,"#),
+        "{consumers}"
+    );
 
     // No other API reaches the private key.
     let (secret, store) = (uses[0].secret.as_deref().expect("a name"), "identity");
