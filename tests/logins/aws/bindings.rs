@@ -95,6 +95,13 @@ async fn a_recreated_role_is_another_principal(fixture: &Fixture, moto: &Moto) {
     ] {
         assert!(entries.contains(expected), "{expected}: {entries}");
     }
+
+    let exposure = |identity: &str| fixture.cluster.run(&["report", "exposure", identity]);
+    let warnings = String::from_utf8(exposure(&format!("user:{job_arn}")).stderr).expect("text");
+    let (_, advice) = warnings.split_once("run the report for '").expect(&warnings);
+    let (sessions, _) = advice.split_once('\'').expect(&warnings);
+    let rows = String::from_utf8(exposure(sessions).stdout).expect("text");
+    assert!(rows.contains("login"), "{sessions}: {rows}");
 }
 
 async fn wildcards_match_the_path_in_the_right_account(fixture: &Fixture, moto: &Moto, web: &Key) {

@@ -9,6 +9,7 @@ mod comparison;
 mod credential_entries;
 mod descendants;
 mod fields;
+mod iam_roles;
 mod keys;
 mod oidc_clients;
 mod role_ids;
@@ -164,6 +165,9 @@ impl Exposure {
         let mut sso_entities = BTreeSet::new();
         let mut coverage = self.add_activity(&descendants, &mut tally, &mut sso_entities, output)?;
         descendants.add_gaps(&mut coverage);
+        if let Some(gap) = iam_roles::session_gap(&self.identity) {
+            coverage.add_gap(gap);
+        }
 
         let mut summary = ReportSummary::default();
         summary.time_ms = snapshot.view().time_ms();
