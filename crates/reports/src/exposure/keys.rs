@@ -12,10 +12,10 @@ pub(super) const NOT_REVEALED: &str = "the key was not revealed";
 const GENERATED: [&str; 8] = [
     "key created",
     "key rotated",
-    "next key replaced",
     "root rotation started",
     "root password rotated",
     "database connection retained",
+    "rotation of the AWS key started",
     "new AWS key staged",
     "new AWS key activated",
 ];
@@ -97,4 +97,21 @@ pub(super) fn assess(
     (row.status, row.must_rotate) = (Some(status), status.must_rotate());
     row.explanation = Some(explanation.to_owned());
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotating_an_aws_key_does_not_reveal_it() {
+        for detail in [
+            "rotation of the AWS key started",
+            "new AWS key staged",
+            "new AWS key activated",
+        ] {
+            assert!(!reveals_key(Action::Put, Some(detail)), "{detail}");
+        }
+        assert!(reveals_key(Action::Put, Some("AWS configuration written")));
+    }
 }
