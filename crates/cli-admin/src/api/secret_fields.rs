@@ -3,8 +3,14 @@
 //! The rule depends only on the path and the key, so it gives the same result with every node and needs no request.
 
 /// The fields of `sys/`, `auth/` and `identity/` that hold a credential.
-const CREDENTIALS: [&str; 10] = [
+const CREDENTIALS: [&str; 16] = [
+    "bindpass",
     "client_secret",
+    "client_tls_key",
+    "code_verifier",
+    // A signed AWS request logs in whoever has it. Its signature is in the headers or in the URL.
+    "iam_request_headers",
+    "iam_request_url",
     "id_token",
     "jwt",
     "oidc_client_secret",
@@ -12,6 +18,7 @@ const CREDENTIALS: [&str; 10] = [
     "password",
     "password_hash",
     "secret_id",
+    "secret_key",
     "token",
     "token_reviewer_jwt",
 ];
@@ -51,6 +58,43 @@ const CA_SETTINGS: &str = "add_basic_constraints aia_path algorithm_signer alt_n
     user_ids valid_principals";
 const CA_SETTING_PREFIXES: [&str; 4] = ["allow_", "allowed_", "excluded_", "permitted_"];
 
+/// The settings of AWS and database mounts, by the last two segments of their routes. `*` is any name. `connection_url` is not
+/// among them, because it can contain a password.
+const ROUTE_SETTINGS: [(&str, &str); 9] = [
+    ("config/lease", "lease lease_max"),
+    (
+        "config/root",
+        "access_key iam_endpoint identity_token_audience identity_token_ttl max_retries region role_arn sts_endpoint \
+         sts_fallback_endpoints sts_fallback_regions sts_region",
+    ),
+    (
+        "config/*",
+        "allowed_roles auth_type ca_cert disable_automated_rotation disable_escaping hold_rotation host insecure_tls \
+         max_connection_lifetime max_idle_connections max_open_connections password_authentication password_policy \
+         persistence_mode plugin_name plugin_version port root_rotation_statements rotation_period rotation_policy \
+         rotation_schedule rotation_window self_managed skip_static_role_import_rotation tls tls_ca tls_certificate \
+         tls_server_name tls_skip_verify use_private_ip use_psc username username_template verify_connection",
+    ),
+    (
+        "roles/*",
+        "arn credential_type default_sts_ttl external_id iam_groups iam_tags max_sts_ttl mfa_serial_number \
+         permissions_boundary_arn policy policy_arns policy_document role_arns session_tags user_path",
+    ),
+    (
+        "roles/*",
+        "creation_statements credential_config db_name default_ttl max_ttl renew_statements revocation_statements \
+         rollback_statements",
+    ),
+    (
+        "static-roles/*",
+        "alternate_username credential_config credential_type db_name hold_rotation last_vault_rotation publish_to \
+         rotation_period rotation_schedule rotation_statements rotation_window skip_import_rotation username",
+    ),
+    ("creds/*", "role_arn role_session_name ttl"),
+    ("sts/*", "role_arn role_session_name ttl"),
+    ("drop-leftovers/*", "usernames"),
+];
+
 /// Whether this query parameter is a credential.
 pub(super) fn is_secret_in_query(key: &str) -> bool {
     CREDENTIALS.contains(&key.to_lowercase().as_str())
@@ -66,18 +110,39 @@ pub(super) fn is_secret_in_body(path: &str, key: &str) -> bool {
         {
             true
         }
+        // An authorization code, and the LDAP settings to try, which include `bindpass`.
+        Some("identity") if key == "code" => true,
+        Some("auth") if key == "config" && path.ends_with("/check") => true,
         Some("sys" | "auth" | "identity") => is_secret_in_query(key),
-        _ => !ENGINE_SETTINGS.contains(&key) && !is_ca_setting(path, key),
+        _ => !ENGINE_SETTINGS.contains(&key) && !is_ca_setting(path, key) && !is_route_setting(path, key),
     }
 }
 
 /// A KV v1 secret can have such a path, so the key must be known too.
 fn is_ca_setting(path: &str, key: &str) -> bool {
-    let is_among = |words: &str, text: &str| words.split(' ').any(|word| word == text);
     path.split('/')
         .skip(1)
         .any(|segment| is_among(CA_ROUTES, segment))
         && (is_among(CA_SETTINGS, key) || CA_SETTING_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
+}
+
+/// Whether this is a setting of an AWS or database mount. As with a CA, both the route and the key must be known.
+fn is_route_setting(path: &str, key: &str) -> bool {
+    let segments: Vec<&str> = path.split('/').collect();
+    let [_, .., directory, name] = segments[..] else {
+        return false;
+    };
+    ROUTE_SETTINGS.iter().any(|(route, settings)| {
+        let route_name = route
+            .strip_prefix(directory)
+            .and_then(|rest| rest.strip_prefix('/'));
+        route_name.is_some_and(|route_name| route_name == "*" || route_name == name)
+            && is_among(settings, key)
+    })
+}
+
+fn is_among(words: &str, text: &str) -> bool {
+    words.split(' ').any(|word| word == text)
 }
 
 #[cfg(test)]
@@ -95,6 +160,59 @@ mod tests {
             ("kv/db", "path", true),
         ] {
             assert_eq!(is_secret_in_body(path, key), is_secret, "{path} {key}");
+        }
+    }
+
+    #[test]
+    fn logins_and_dynamic_engines_take_only_their_settings_as_arguments() {
+        for (path, settings, secrets) in [
+            ("aws/roles/ci", "credential_type role_arns", "secret_key"),
+            (
+                "team/aws/config/root",
+                "access_key region username_template",
+                "secret_key",
+            ),
+            ("aws/sts/ci", "ttl", "mfa_code"),
+            (
+                "database/config/db",
+                "password_policy username",
+                "password connection_url private_key tls_certificate_key",
+            ),
+            ("database/roles/app", "credential_type db_name", "password"),
+            (
+                "database/static-roles/app",
+                "rotation_period",
+                "password self_managed_password",
+            ),
+            (
+                "auth/ldap/config",
+                "token_type password_policy client_tls_cert",
+                "bindpass client_tls_key",
+            ),
+            ("auth/ldap/check", "username", "config"),
+            (
+                "auth/aws/config/client",
+                "iam_server_id_header_value access_key",
+                "secret_key",
+            ),
+            ("auth/aws/login", "role", "iam_request_headers iam_request_url"),
+            ("identity/oidc/key/k", "allowed_client_ids", "token"),
+            ("identity/oidc/client/web", "key", "client_secret"),
+            (
+                "identity/oidc/provider/p/token",
+                "grant_type",
+                "code code_verifier",
+            ),
+            ("kv/db", "options", "username credential_type"),
+            ("config/db", "options", "username"),
+            ("kv/config/db", "options", "access_key"),
+        ] {
+            for key in settings.split(' ') {
+                assert!(!is_secret_in_body(path, key), "{path} {key}");
+            }
+            for key in secrets.split(' ') {
+                assert!(is_secret_in_body(path, key), "{path} {key}");
+            }
         }
     }
 }
