@@ -1,4 +1,4 @@
-//! The checks `logins` and `identity` of `conclave doctor`.
+//! The checks `logins` and `identity` of `conclave doctor`, and `issuers` without a CA.
 
 use super::{Shell, assert_contains, one_node};
 use crate::ldap::server::Directory;
@@ -9,7 +9,7 @@ async fn findings(shell: &Shell) -> String {
     let mut text = String::new();
     for line in shell.lines("conclave doctor").await {
         let field = |name: &str| line[name].as_str().unwrap();
-        if matches!(field("check"), "logins" | "identity") {
+        if matches!(field("check"), "logins" | "identity" | "issuers") {
             text += &format!("{} {}\n", field("result"), field("message"));
         }
     }

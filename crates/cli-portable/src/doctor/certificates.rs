@@ -8,7 +8,10 @@ use super::{
 use crate::certificates::{failure_warning, problems};
 use conclave_proto::certificates::CertificateStatus;
 
-pub(super) async fn check(facts: &ClusterFacts, report: &mut Report) {
+pub(super) async fn check(facts: Option<&ClusterFacts>, report: &mut Report) {
+    let Some(facts) = facts.filter(|facts| facts.unsealed().next().is_some()) else {
+        return report.add(Finding::skip(Check::Issuers, "could not be checked"));
+    };
     // Any node can respond for the cluster, but some may be too old.
     let mut failure = None;
     for node in facts.unsealed() {

@@ -81,9 +81,9 @@ impl Doctor {
             None
         });
         audit_devices::check(facts.as_ref(), &mut report).await;
+        certificates::check(facts.as_ref(), &mut report).await;
         if let Some(facts) = &facts {
             engine_keys::check(facts, &mut report).await;
-            certificates::check(facts, &mut report).await;
             external_effects::check(facts, &mut report).await;
             Box::pin(logins::check(facts, &self.connection, format, &mut report)).await;
         }

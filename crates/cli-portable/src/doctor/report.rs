@@ -211,12 +211,13 @@ impl Report {
     pub(super) fn finish(mut self, format: Format) -> Result<(), CliError> {
         let mut failed_checks = Vec::new();
         for (check, name) in CHECKS {
-            // The recovery test runs only on request, and most clusters have no audit device, transit key, database or directory.
+            // The recovery test runs only on request, and most clusters have no audit device, transit key, CA, database or directory.
             if !matches!(
                 check,
                 Check::Recovery
                     | Check::Audit
                     | Check::Keys
+                    | Check::Issuers
                     | Check::Effects
                     | Check::Logins
                     | Check::Identity
