@@ -148,6 +148,26 @@ async fn settings_are_validated_and_guarded() {
 
     an_update_does_not_bring_a_deleted_role_back(&fixture).await;
 
+    // Updates that a deletion overtakes do not create the configuration again.
+    let path = "auth/aws/config/client";
+    let rules = format!(r#"path "{path}" {{ capabilities = ["update"] }}"#);
+    fixture.root.write_policy("configurer", &rules).await;
+    let (updater, _) = fixture
+        .root
+        .create_token(json!({"policies": ["configurer"]}))
+        .await;
+    let update = |retries: u64| {
+        let mut config = sts.client_config();
+        config["max_retries"] = json!(retries);
+        updater.post(path, config)
+    };
+    for _ in 0..5 {
+        let (_, deletion, _, _) = tokio::join!(update(1), fixture.root.delete(path), update(2), update(3));
+        deletion.expect(204);
+        fixture.root.get(path).await.expect(404);
+        fixture.write("config/client", sts.client_config()).await;
+    }
+
     fixture.root.delete("auth/aws/config/client").await.expect(204);
     fixture.root.get("auth/aws/config/client").await.expect(404);
     fixture.write("config/client", sts.client_config()).await;

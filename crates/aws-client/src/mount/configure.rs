@@ -83,6 +83,10 @@ pub async fn write<S: MountSettings>(call: Call, body: Body) -> Result<ApiRespon
 /// Merges a request into the current settings, and returns warnings.
 async fn try_write<S: MountSettings>(call: &Call, request: &Fields) -> Result<Vec<String>, VaultError> {
     let identity = MountIdentity::<S>::for_call(call).await?;
+    // The configuration may have been deleted since the request was authorized as an update.
+    if identity.key.is_none() && !call.bearer.may_create() {
+        return Err(OperationError::Denied.into());
+    }
     let mut mount_settings = S::clone(&identity.settings);
     let mut warnings = mount_settings.update(request)?;
     let (old_settings, settings) = (identity.settings.client(), mount_settings.client_mut());
