@@ -33,11 +33,16 @@ export async function loadMounts(signal?: AbortSignal): Promise<Mount[]> {
   return list.mounts;
 }
 
+/** Its `kind` does not tell: both an auth method and a secrets engine are named `aws`. */
+export const isAuthMethod = ({ path }: Mount): boolean => path.startsWith("auth/");
+
+export const isEngine = (mount: Mount, kind: string): boolean => mount.kind === kind && !isAuthMethod(mount);
+
 export const isTransit = ({ kind }: Mount): boolean => kind === "transit";
 
 export const issuesCertificates = ({ kind }: Mount): boolean => kind === "pki" || kind === "ssh";
 
-export const hasExternalEffects = ({ kind }: Mount): boolean => kind === "database" || kind === "aws";
+export const hasExternalEffects = (mount: Mount): boolean => isEngine(mount, "database") || isEngine(mount, "aws");
 
 /** The path from the root namespace, such as `eu/team/kv/`. */
 export const mountPath = ({ namespace, path }: Pick<Mount, "namespace" | "path">): string =>

@@ -17,7 +17,7 @@ import {
   Users,
 } from "lucide";
 import type { ComponentType } from "preact";
-import { mounts } from "../api/mounts";
+import { isEngine, mounts } from "../api/mounts";
 import type { Caller } from "../api/session";
 import { type IconNode, type LazyComponent, lazy, Page } from "../components";
 import { Gate } from "./Gate";
@@ -143,7 +143,7 @@ export const PUBLIC_PAGES = new Map<string, LazyComponent>([
 export const offeredSections = (caller: Caller) => SECTIONS.filter((section) => section.isOffered?.(caller) ?? true);
 
 function hasEngine(caller: Caller, kind: string): boolean {
-  return caller.mountable_engines.includes(kind) || mounts.value.some((mount) => mount.kind === kind);
+  return caller.mountable_engines.includes(kind) || mounts.value.some((mount) => isEngine(mount, kind));
 }
 
 function section(label: string, icon: IconNode, key: string, load: LoadPage, options?: SectionOptions): Section {

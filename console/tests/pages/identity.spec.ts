@@ -79,6 +79,15 @@ test("a key and a role issue a token to a user who may do nothing else", async (
   await page.keyboard.press("Enter");
   await expect(page.getByRole("alert")).toContainText("The token is not valid");
   expect(denials).toEqual([]);
+
+  await test.step("creating a client names the capability that its check of the name lacks", async () => {
+    const creating = 'path "identity/oidc/client/*" { capabilities = ["create", "update"] }';
+    await cluster.vault(`${namespace}/sys/policies/acl/web`, { policy: creating });
+    await visit(page, "/identity/clients?form=client");
+    await control(page, "Name").fill("wiki");
+    await submit(page, "Create");
+    await expect(page.getByRole("alert")).toContainText("needs list on identity/oidc/client");
+  });
 });
 
 test("a client has the settings to paste, and its secret is read only on request", async ({

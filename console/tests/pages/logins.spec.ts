@@ -7,7 +7,7 @@ import type { Page } from "@playwright/test";
 import { BIND_DN, BIND_PASSWORD, Directory, GROUP_DN, USER_DN } from "../support/directory";
 import { test as base, click, control, dialog, read, submit, toast } from "../support/forms";
 import { button } from "../support/tasks";
-import { choose, confirmDialog, expect, expectAccessible, logIn, visit } from "../support/test";
+import { choose, confirmDialog, expect, expectAccessible, logIn, settle, visit } from "../support/test";
 
 const ORGANIZATION = { id: 7, login: "example" };
 const GITHUB_ROUTES = new Map<string | undefined, unknown>([
@@ -151,8 +151,14 @@ test("single sign-on is set up with a directory, tested, changed and removed", a
   await page.getByRole("radio", { name: "LDAP" }).check();
   const settings = { "CA certificate": directory.ca, "Bind DN": BIND_DN, "User DN": USER_DN, "Group DN": GROUP_DN };
   for (const [label, value] of Object.entries(settings)) await field(page, label).fill(value);
-  await field(page, "Bind password").fill(BIND_PASSWORD);
+  await field(page, "Bind password").fill("wrong");
   await page.getByRole("group", { name: "Servers" }).getByRole("combobox").fill(directory.url);
+  await button(page, "Review").click();
+  await button(page, "Set up single sign-on").click();
+  await expect(page.getByRole("alert")).toContainText("The settings are stored");
+  await expect(page.getByRole("main")).not.toContainText("Nothing has been changed");
+  await button(page, "Back").click();
+  await field(page, "Bind password").fill(BIND_PASSWORD);
   await button(page, "Review").click();
   await button(page, "Set up single sign-on").click();
   await click(page, "Change");
@@ -234,4 +240,12 @@ test("an AWS application is connected, and edits keep its role and the stored ke
   await control(page, "Server ID").fill("secrets.example.org");
   await confirmDialog(page, "Save");
   expect(await read(cluster, configPath)).toEqual({ ...config, iam_server_id_header_value: "secrets.example.org" });
+
+  await test.step("the auth method is not taken for an AWS secrets engine", async () => {
+    for (const path of ["/aws", "/access/mounts", "/applications/new"]) {
+      await visit(page, `${path}?namespace=${namespace}`);
+      await settle(page);
+      await expect(page.getByRole("main")).not.toContainText("auth/aws");
+    }
+  });
 });

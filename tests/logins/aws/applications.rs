@@ -83,6 +83,8 @@ async fn an_application_on_aws_is_added_checked_and_removed() {
     first_session.get("secret/data/other").await.expect(403);
     assert_eq!(succeed("app check web --aws")["method"], "login");
     fail(&moto.administrator, "app check web --aws", "does not belong");
+    let from_method = "app add other --approle --mount auth/aws --read creds/web";
+    fail(&web, from_method, "no KV mount at auth/aws/");
     fail(
         &web,
         &format!("app add other --read web/ --aws {web_arn} --aws-server-id other"),

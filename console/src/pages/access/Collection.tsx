@@ -3,7 +3,7 @@
 import { Pencil, Plus, Trash2 } from "lucide";
 import type { ComponentChildren } from "preact";
 import { encodePath } from "../../api/client";
-import { ignoreStatus } from "../../api/errors";
+import { hasStatus, ignoreStatus } from "../../api/errors";
 import { type Caller, useSession } from "../../api/session";
 import {
   Async,
@@ -118,6 +118,16 @@ async function readObject(kind: CollectionKind, name: string, namespace: string,
   return settings;
 }
 
+/** A write to an existing name would change that object. */
+async function requireNewName(kind: CollectionKind, name: string, namespace: string) {
+  const existing = await findObject(kind, name, namespace).catch((error) => {
+    if (!hasStatus(error, 403) || !error.isDenied) throw error;
+    const need = kind.readAll ? `list on ${kind.path}` : `read on ${kind.path}/${name}`;
+    throw new Error(`nothing was created. Checking that the name is unused needs ${need}`);
+  });
+  if (existing) throw new Error(`the ${kind.noun} ${name} already exists`);
+}
+
 /** Asks first which objects may be read, so that a list leaves no denials in the audit log. */
 async function readSummaries(
   kind: CollectionKind,
@@ -217,8 +227,7 @@ function ObjectDialog({ kind, parameter, name, onChanged }: ObjectProps & { name
   async function save({ name: typed, ...values }: Settings) {
     const target = name ?? String(typed);
     if (target.includes("/") && !kind.allowsSlashes) throw new Error("a name cannot contain a slash");
-    // A write to an existing name would change that object.
-    if (!name && (await findObject(kind, target, namespace))) throw new Error(`the ${noun} ${target} already exists`);
+    if (!name) await requireNewName(kind, target, namespace);
     await writeSettings(pathOf(target), { body: toBody(values), namespace });
     toast(`${name ? "Saved" : "Created"} the ${noun} ${target}.`);
     onChanged();

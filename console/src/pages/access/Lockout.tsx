@@ -19,7 +19,12 @@ interface LockedUsers {
 
 /** The members of `user_lockout_config`. */
 const FIELDS: SettingField[] = [
-  { name: "lockout_threshold", kind: "integer", label: "Failed logins", description: "This many lock a user out." },
+  {
+    name: "lockout_threshold",
+    kind: "integer",
+    label: "Failed logins",
+    description: "This many lock a user out. Empty or 0 means 5.",
+  },
   { name: "lockout_duration", kind: "duration", label: "Locked for" },
   {
     name: "lockout_counter_reset_duration",

@@ -4,6 +4,7 @@ import { Database, History, Pencil, Plus, Trash2 } from "lucide";
 import { native } from "../../api/client";
 import {
   hasExternalEffects,
+  isAuthMethod,
   issuesCertificates,
   isTransit,
   loadMounts,
@@ -83,7 +84,8 @@ export function Mounts() {
   const [chosen, form] = [useRoute().query.get("mount"), useOpenForm()];
   const all = useMounts();
   const mounts = all.filter(
-    (mount) => mount.namespace === namespace && (mount.kv_version || ENGINE_LABELS.has(mount.kind)),
+    (mount) =>
+      mount.namespace === namespace && !isAuthMethod(mount) && (mount.kv_version || ENGINE_LABELS.has(mount.kind)),
   );
   const can = useCapabilities([
     ANY_MOUNT,

@@ -1,7 +1,7 @@
 // The kinds of auth methods: where their roles and mappings are, and which of their fields most users need.
 
 import { BookUser, Bot, Boxes, Cloud, FileBadge, GitBranch, Globe, KeySquare, UserRound } from "lucide";
-import type { Mount } from "../../api/mounts";
+import { isAuthMethod, type Mount } from "../../api/mounts";
 import type { IconNode } from "../../components";
 import { BASE } from "../../lib/router";
 import type { CollectionKind } from "./Collection";
@@ -189,7 +189,7 @@ const GITHUB: Method = {
         "map/teams",
         "team",
         "A mapping gives policies to the members of a team.",
-        "Its slug or name at GitHub.",
+        "Its slug: the last part of its URL at GitHub.",
       ),
       ...GITHUB_MAPPING,
     },
@@ -360,4 +360,4 @@ export const methodName = ({ path }: Mount): string => path.slice("auth/".length
 export const tunePath = (mount: Mount): string => `sys/auth/${methodName(mount)}/tune`;
 
 export const authMountsIn = (mounts: Mount[], namespace: string): Mount[] =>
-  mounts.filter((mount) => mount.namespace === namespace && mount.path.startsWith("auth/"));
+  mounts.filter((mount) => mount.namespace === namespace && isAuthMethod(mount));

@@ -152,6 +152,8 @@ const OBJECTS: Rule[] = [
   [/^ldap user [^/]*\/(.+)/s, "the mapping of the LDAP user #"],
   [/^github team mapping [^/]*\/(.+)/s, "the mapping of the GitHub team #"],
   [/^github user mapping [^/]*\/(.+)/s, "the mapping of the GitHub user #"],
+  [/^github organization (.+)/s, "the GitHub organization #"],
+  [/^all failed logins/, "the locked-out users"],
   [/^identity token role [^/]*\/(.+)/s, "the identity token role #"],
   [/^users of identity key (.+)/s, "the roles and clients of the signing key #"],
   [/^identity key (.+)/s, "the signing key #"],
@@ -319,6 +321,8 @@ function describeOtherEntry(entry: AuditEntry): Phrase {
   // Vault's API enables a device, and the native API resumes it.
   if (device && action === "put") return [`${asked ? "enable" : "resume"} the audit device #`, device];
   if (device && action === "delete") return ["disable the audit device #", device];
+  const unlocked = asked?.path.startsWith("sys/locked-users/") && /^failed login [^/]*\/(.+)/s.exec(detail)?.[1];
+  if (unlocked && action === "revoke") return ["unlock #", unlocked, namespace && `in ${namespace}`];
   if (action === "login") return describeLogin(entry, detail);
   if (action === "audit-read") return ["read the audit log", undefined, entryDetail(entry)];
   if (action === "operate") {

@@ -2,7 +2,7 @@
 
 import { Cloud, Database, Plus, SearchX } from "lucide";
 import { native } from "../../api/client";
-import { loadMounts, useMounts } from "../../api/mounts";
+import { isEngine, loadMounts, useMounts } from "../../api/mounts";
 import { useSession } from "../../api/session";
 import { Async, Button, Card, EmptyState, lazy, Page, SafeText } from "../../components";
 import { useResource } from "../../lib/hooks";
@@ -57,7 +57,7 @@ function CredentialsPage({ engine }: { engine: Engine }) {
   const path = trimSlashes(query.get("mount") ?? "");
   // The mounts may have changed since the login.
   const refreshed = useResource(loadMounts, []);
-  const all = useMounts().filter(({ kind }) => kind === engine);
+  const all = useMounts().filter((mount) => isEngine(mount, engine));
   const local = all.filter((mount) => mount.namespace === namespace);
   const mount = local.find((candidate) => candidate.path === `${path || engine}/`) ?? (path ? undefined : local[0]);
   const opened = useResource(

@@ -29,7 +29,7 @@ import { href, useRoute } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { secretHref } from "../secrets/paths";
 import { CREDENTIAL_TIMES, type Credential, CredentialName } from "../tasks/live";
-import { changeCount, isInterrupted, Pending, Steps, TaskError } from "../tasks/report";
+import { changeCount, describeProgress, isInterrupted, Pending, Steps, TaskError } from "../tasks/report";
 import { useTaskScope } from "../tasks/scope";
 import { Code, Notices, Sentence } from "../tasks/text";
 import type { Person } from "./model";
@@ -181,7 +181,7 @@ function Flow({ report, onResult, isChecking, onCheck }: FlowProps) {
         <Card
           flush
           title="Lock them out"
-          description={`Blocks their logins, and revokes ${plural(report.token_count, "token")} and every console session. Nothing has been changed yet.`}
+          description={`Blocks their logins, and revokes ${plural(report.token_count, "token")} and every console session. ${describeProgress(isRepeat)}`}
           footer={<Cli command={cli} />}
         >
           <Steps steps={report.steps} isPlan />

@@ -10,7 +10,7 @@ import { visibleText } from "../../lib/invisible";
 import { option } from "../../lib/shell";
 import { filledIn, TextField, TextRows } from "../tasks/inputs";
 import { Plan } from "../tasks/PlanDialog";
-import { changeCount, isInterrupted, TaskError } from "../tasks/report";
+import { changeCount, describeProgress, isInterrupted, TaskError } from "../tasks/report";
 import { useTaskScope } from "../tasks/scope";
 import { MoreOptions, useUnchangedCheck } from "../tasks/TaskFlow";
 import { CopyField, Notices } from "../tasks/text";
@@ -69,7 +69,9 @@ export function AddUserDialog({ onAdded, onClose }: { onAdded: () => void; onClo
   return (
     <Dialog
       title="Add a user"
-      description={plan ? "Nothing has been changed yet." : "For a person who does not use single sign-on."}
+      description={
+        plan ? describeProgress(isInterrupted(submit.error)) : "For a person who does not use single sign-on."
+      }
       size="medium"
       onClose={close}
       onSubmit={submit.run}

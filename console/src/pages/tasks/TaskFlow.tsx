@@ -8,7 +8,7 @@ import { Button, Card, Cli, confirmDiscard, Icon } from "../../components";
 import { useAction } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
 import { interruptedState, useUnsavedWork } from "../../lib/unsaved";
-import { changeCount, describeChanges, isInterrupted, Steps, TaskError } from "./report";
+import { changeCount, describeChanges, describeProgress, isInterrupted, Steps, TaskError } from "./report";
 import { Notices } from "./text";
 
 export interface Draft<T> {
@@ -110,7 +110,7 @@ export function TaskFlow<T extends object, Result extends TaskReport>({
         <Form onSubmit={apply.run}>
           <Notices items={plan.warnings} />
           {props.summary(plan)}
-          <PlanCard plan={plan} cli={cli} />
+          <PlanCard plan={plan} cli={cli} isRepeat={isRepeat} />
           <TaskError error={apply.error} />
           <div class="flow-actions">
             <Button icon={ArrowLeft} disabled={apply.isRunning} onClick={goBack}>
@@ -157,10 +157,10 @@ export function Form({ onSubmit, children }: { onSubmit: () => void; children: C
   );
 }
 
-function PlanCard({ plan, cli }: { plan: TaskReport; cli: string }) {
+function PlanCard({ plan, cli, isRepeat }: { plan: TaskReport; cli: string; isRepeat: boolean }) {
   const description =
     changeCount(plan) > 0
-      ? "Nothing has been changed yet. Open a row to see what is written."
+      ? `${describeProgress(isRepeat)} Open a row to see what is written.`
       : "Everything is already set up this way.";
   return (
     <Card flush title={describeChanges(plan)} description={description} footer={<Cli command={cli} />}>

@@ -87,6 +87,10 @@ export function isInterrupted(error: Error | undefined): boolean {
   return !!failureOf(error).steps?.length || error.code === "outcome_unknown" || isUnanswered;
 }
 
+/** What a review says about the changes that it lists. */
+export const describeProgress = (isRepeat: boolean): string =>
+  isRepeat ? "An earlier attempt may have made some changes." : "Nothing has been changed yet.";
+
 function MissingPermissions({ error }: { error: Error }) {
   return (
     <ul class="bullets" aria-label="Missing permissions">

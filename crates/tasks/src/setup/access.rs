@@ -92,7 +92,8 @@ impl KvMounts {
     }
 
     fn note_issuer(&mut self, path: &str, kind: &str) {
-        if CREDENTIAL_ROUTES.iter().any(|(issuer, ..)| *issuer == kind) {
+        // An auth method has the type `aws` too.
+        if !path.starts_with("auth/") && CREDENTIAL_ROUTES.iter().any(|(issuer, ..)| *issuer == kind) {
             self.issuers.insert(path.to_owned(), kind.to_owned());
         }
     }
