@@ -139,6 +139,16 @@ test("entries about directories, AWS logins, identity tokens and OIDC clients", 
   const namespace = " in eu~f87bd135-0f23-4f32-8acb-58b6505dce0a";
   const cases: [Partial<AuditEntry>, string][] = [
     [{ action: "put", detail: "ldap group auth_ldap_1/a/b" }, "saved the mapping of the LDAP group a/b"],
+    [
+      {
+        action: "revoke",
+        detail: `failed login auth_ldap_1/bob${namespace}`,
+        asked: { operation: "update", path: "sys/locked-users/auth_ldap_1/unlock/bob" },
+      },
+      "unlocked bob (in eu)",
+    ],
+    [{ action: "list", detail: "all failed logins" }, "listed the locked-out users"],
+    [{ action: "info", detail: "github organization acme" }, "read the GitHub organization acme"],
     [{ action: "info", detail: "ldap directory auth_ldap_1/users/alice" }, "looked up alice in an LDAP directory"],
     [
       { action: "delete", detail: "github team mapping auth_github_1/web" },
