@@ -141,7 +141,7 @@ async fn namespaces_are_nested_and_keep_their_objects_apart() {
 async fn an_auth_method_is_enabled_tuned_and_removed() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
-    admin.expect("auth enable ldap", 5, &["ldap"]);
+    admin.expect("auth enable radius", 5, &["radius"]);
     admin.succeed("auth enable userpass --default-ttl 1h --description People");
     admin.succeed("auth tune auth/userpass/ --max-ttl 1d --listed true");
     admin.expect("auth tune userpass", 2, &["--max-ttl"]);
