@@ -28,13 +28,13 @@ pub fn register_metrics() {
     describe_counter!(
         SERVER_FAILURES,
         Unit::Count,
-        "Times that a login or renewal could not use an LDAP server, by cause; it then tries the next server"
+        "Times that a login or renewal could not use an LDAP server, by reason; it then tries the next server"
     );
     for verdict in VERDICTS {
         counter!(AUTHENTICATIONS, "outcome" => verdict).increment(0);
     }
     for cause in CAUSES {
-        counter!(SERVER_FAILURES, "cause" => cause).increment(0);
+        counter!(SERVER_FAILURES, "reason" => cause).increment(0);
     }
 }
 
@@ -51,5 +51,5 @@ pub(crate) fn count_server_failure(error: &LdapError) {
         LdapError::Malformed | LdapError::TooLarge => response,
         LdapError::Failed { .. } | LdapError::Mismatch(_) => operation,
     };
-    counter!(SERVER_FAILURES, "cause" => cause).increment(1);
+    counter!(SERVER_FAILURES, "reason" => cause).increment(1);
 }
