@@ -224,6 +224,12 @@ fn normalize(value: &mut Value) {
     };
     members.retain(|name, _| !ADDED.contains(&name.as_str()));
     members.sort_keys();
+    // Vault lists providers in a random order.
+    if members.contains_key("key_info")
+        && let Some(Value::Array(names)) = members.get_mut("keys")
+    {
+        names.sort_by_key(Value::to_string);
+    }
     for (name, member) in members {
         match VARYING.contains(&name.as_str()) {
             true => *member = json!("*"),
