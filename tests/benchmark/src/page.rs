@@ -280,6 +280,12 @@ mod tests {
     }
 
     #[test]
+    fn the_page_has_the_markers_of_the_writer() {
+        let page = include_str!("../../../docs/performance.md");
+        assert_eq!(check_markers(page), Ok(()));
+    }
+
+    #[test]
     fn unknown_repeated_and_missing_markers_are_rejected() {
         let page = example_page();
         assert_eq!(check_markers(&page), Ok(()));

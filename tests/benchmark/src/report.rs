@@ -7,7 +7,6 @@ use crate::{
     markers,
     options::{Options, Setup},
     page::{self, PageCells},
-    progress::log_progress,
     summary::{self, SummaryLine},
 };
 use std::{
@@ -21,17 +20,6 @@ const DEFAULT_REPORT: &str = "docs/dev/benchmark-report.md";
 const DEFAULT_PAGE: &str = "docs/performance.md";
 /// The marker name of the summary.
 const SUMMARY: &str = "summary";
-
-/// The performance page, unless its tables are written by hand.
-fn default_page() -> Option<PathBuf> {
-    if fs::read_to_string(DEFAULT_PAGE).is_ok_and(|document| markers::names(&document).is_empty()) {
-        log_progress(format_args!(
-            "{DEFAULT_PAGE} has no markers, so only the report is written"
-        ));
-        return None;
-    }
-    Some(DEFAULT_PAGE.into())
-}
 
 /// The files that a run updates.
 pub(crate) struct Report {
@@ -165,7 +153,7 @@ impl Report {
         let page_path = options
             .page
             .clone()
-            .or_else(|| options.is_complete().then(default_page).flatten());
+            .or_else(|| options.is_complete().then(|| DEFAULT_PAGE.into()));
         if let Some(path) = &page_path {
             markers::update_file(path, |document| {
                 page::check_markers(document).map(|()| document.into())
