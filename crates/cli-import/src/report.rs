@@ -9,12 +9,9 @@ use crate::{
 use conclave_client::ClientError;
 use conclave_migration::copy::one_mount::StepReport;
 pub(super) use conclave_migration::secrets::outcome::{ImportResult, Outcome};
+use conclave_types::plural::counted;
 use serde::Serialize;
 use std::collections::BTreeMap;
-
-fn count_versions(count: usize) -> String {
-    format!("{count} version{}", if count == 1 { "" } else { "s" })
-}
 
 /// The number of objects with each outcome.
 #[derive(Default, Serialize)]
@@ -197,7 +194,7 @@ impl Report {
         };
         format!(
             "{copied} copied ({}), {alike} unchanged{others}",
-            count_versions(copied_versions)
+            counted(copied_versions, "version")
         )
     }
 
@@ -315,7 +312,7 @@ impl Summary {
             format!(
                 "{copied_label}: {} ({})",
                 self.copied,
-                count_versions(self.copied_versions)
+                counted(self.copied_versions, "version")
             ),
             format!("unchanged: {}", self.alike),
         ];

@@ -9,6 +9,7 @@ use crate::{
 use clap::{Args, ValueEnum};
 use conclave_cli_io::new_file::NewFile;
 use conclave_env::{export::Syntax, names::Variable};
+use conclave_types::plural::counted;
 use futures::{FutureExt, future::BoxFuture};
 use std::{
     io::{self, IsTerminal, Write},
@@ -84,8 +85,7 @@ impl Export {
         let (count, path) = (variables.len(), path.display().to_string());
         let summary = serde_json::json!({"file": path, "variables": count});
         format.print_to(stream, &summary, || {
-            let noun = if count == 1 { "variable" } else { "variables" };
-            format!("wrote {count} {noun} to {path}")
+            format!("wrote {} to {path}", counted(count, "variable"))
         })
     }
 

@@ -13,6 +13,7 @@ pub mod limiter_map;
 pub mod name;
 pub mod object;
 pub mod plaintext;
+pub mod plural;
 pub mod random;
 pub mod seal_key;
 pub mod shell;

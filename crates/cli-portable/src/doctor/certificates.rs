@@ -3,10 +3,11 @@
 
 use super::{
     facts::ClusterFacts,
-    report::{Check, Finding, Report, count},
+    report::{Check, Finding, Report},
 };
 use crate::certificates::{failure_warning, problems};
 use conclave_proto::certificates::CertificateStatus;
+use conclave_types::plural::counted;
 
 pub(super) async fn check(facts: Option<&ClusterFacts>, report: &mut Report) {
     let Some(facts) = facts.filter(|facts| facts.unsealed().next().is_some()) else {
@@ -35,7 +36,7 @@ fn evaluate(status: &CertificateStatus, report: &mut Report) {
         report.add(Finding::warn(Check::Issuers, problem.message, &problem.advice));
     }
     if status.mounts > 0 {
-        let mounts = count(usize::try_from(status.mounts).unwrap_or(usize::MAX), "CA mount");
+        let mounts = counted(status.mounts, "CA mount");
         let message = format!("{mounts}: nothing is about to expire, and the revocation lists are complete");
         report.conclude(Finding::ok(Check::Issuers, message));
     }

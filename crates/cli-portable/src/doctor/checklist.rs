@@ -3,7 +3,7 @@
 use super::{
     facts::{ClusterFacts, NodeFacts},
     operator::storage_advice,
-    report::{Check, Finding, Report, count},
+    report::{Check, Finding, Report},
 };
 use conclave_client::ClientError;
 use conclave_proto::{
@@ -11,6 +11,7 @@ use conclave_proto::{
     messages::ClusterMembers,
     seal_slots::{MemberSlots, SealSlots, SlotState},
 };
+use conclave_types::plural::counted;
 use futures::future::join_all;
 
 /// What only a person can check.
@@ -145,7 +146,7 @@ fn conclude(shortfalls: Vec<Shortfall>, summary: &str) -> Evaluation {
 fn voters(members: &Result<ClusterMembers, ClientError>) -> Evaluation {
     let list = members.as_ref().map_err(|error| vec![unknown(error)])?;
     let voters = list.members.iter().filter(|member| member.voter).count();
-    let summary = format!("the cluster has {}", count(voters, "voter"));
+    let summary = format!("the cluster has {}", counted(voters, "voter"));
     match voters >= 3 && voters % 2 == 1 {
         true => Ok(summary),
         false => missing(
@@ -316,7 +317,7 @@ fn root_tokens(responses: &[NodeResponse<'_>]) -> Evaluation {
         None => Err(vec![unknown("no node counted the root tokens")]),
         Some(0) => Ok("no root token from setup is valid".to_owned()),
         Some(tokens) => missing(
-            format!("{} from setup still valid", count(tokens as usize, "root token")),
+            format!("{} from setup still valid", counted(tokens, "root token")),
             "Find them with `conclave token list --policy root`, and revoke each with `conclave token revoke ACCESSOR`. An \
              administrator's certificate needs no root token.",
         ),

@@ -3,10 +3,11 @@
 
 use super::{
     facts::ClusterFacts,
-    report::{Check, Finding, Report, count},
+    report::{Check, Finding, Report},
 };
 use crate::engine_keys::{backup_warning, failure_warning, loss_warnings, nonce_warning};
 use conclave_proto::engine_keys::EngineKeyStatus;
+use conclave_types::plural::counted;
 use futures::future::join_all;
 
 pub(super) async fn check(facts: &ClusterFacts, report: &mut Report) {
@@ -43,7 +44,7 @@ fn evaluate(status: &EngineKeyStatus, report: &mut Report) {
         report.add(Finding::warn(Check::Keys, warning, advice));
     }
     if status.keys > 0 {
-        let keys = count(usize::try_from(status.keys).unwrap_or(usize::MAX), "key");
+        let keys = counted(status.keys, "key");
         report.conclude(Finding::ok(
             Check::Keys,
             format!("{keys}, backed up and far from the limit of encryptions"),

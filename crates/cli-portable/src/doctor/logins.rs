@@ -4,7 +4,7 @@
 
 use super::{
     facts::ClusterFacts,
-    report::{Check, Finding, Report, count},
+    report::{Check, Finding, Report},
 };
 use crate::{
     CliError,
@@ -13,6 +13,7 @@ use crate::{
 };
 use conclave_cli_connection::vault::{NamespaceArgs, VaultRequest, VaultSession};
 use conclave_client::{Client, ClientError, KeyedClient, views::MountDescription};
+use conclave_types::plural::counted;
 use futures::{StreamExt, stream};
 use reqwest::Url;
 use serde_json::{Value, json};
@@ -173,7 +174,7 @@ fn evaluate_ldap(name: &str, result: &Value) -> Vec<Finding> {
     if findings.is_empty() {
         let message = format!(
             "{name}: {} reachable with verified TLS",
-            count(servers.len(), "server")
+            counted(servers.len(), "server")
         );
         findings.push(Finding::ok(Check::Logins, message));
     }
@@ -264,7 +265,7 @@ fn evaluate_keys(name: &str, key_info: &Value, now_ms: u64) -> Option<Vec<Findin
         }
     }
     if findings.is_empty() {
-        let message = format!("{name}: {}, rotated on time", count(key_count, "key"));
+        let message = format!("{name}: {}, rotated on time", counted(key_count, "key"));
         findings.push(Finding::ok(Check::Identity, message));
     }
     (key_count > 0).then_some(findings)

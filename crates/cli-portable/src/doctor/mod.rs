@@ -37,6 +37,7 @@ use super::{
     progress::Progress,
 };
 use clap::Args;
+use conclave_types::plural::counted;
 use facts::ClusterFacts;
 use futures::future::join_all;
 use probe::Prober;
@@ -128,7 +129,7 @@ impl Doctor {
             format!(
                 "{}{}, {}{}",
                 context.unwrap_or_default(),
-                report::count(urls.len(), "node"),
+                counted(urls.len(), "node"),
                 anonymous.trust,
                 proxy
                     .map(|proxy| format!(", through {proxy}"))

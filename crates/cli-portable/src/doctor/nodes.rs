@@ -2,10 +2,10 @@
 
 use super::{
     probe::{Observation, Probe},
-    report::{Check, Finding, Report, count},
+    report::{Check, Finding, Report},
 };
 use conclave_proto::messages::HealthState;
-use conclave_types::time::format_time_ms;
+use conclave_types::{plural::counted, time::format_time_ms};
 
 /// The default of `cluster.clock_skew_bound_ms`.
 const CLOCK_OFFSET_MAX_MS: u64 = 5_000;
@@ -36,7 +36,7 @@ pub(super) fn check(probes: &[Probe], report: &mut Report) {
     if connected_count > 0 {
         report.conclude(Finding::ok(
             Check::Connection,
-            format!("{} reached", count(connected_count, "node")),
+            format!("{} reached", counted(connected_count, "node")),
         ));
     }
     if observations.is_empty() {
@@ -72,7 +72,7 @@ pub(super) fn conclude_quorum(probes: &[Probe], report: &mut Report) {
     if ready > 0 {
         let message = format!(
             "there is a leader; {ready} of {} ready",
-            count(probes.len(), "node")
+            counted(probes.len(), "node")
         );
         report.conclude(Finding::ok(Check::Quorum, message));
     }

@@ -5,6 +5,7 @@ use crate::{
     output::{Format, Tone, write_labeled, write_line},
 };
 use conclave_client::ClientError;
+use conclave_types::plural::counted;
 use serde_json::json;
 
 const RESULT_WIDTH: usize = 6;
@@ -238,7 +239,7 @@ impl Report {
             }
         }
         let names: Vec<&str> = failed_checks.iter().map(|(_, name)| *name).collect();
-        let message = format!("{} failed: {}", count(names.len(), "check"), names.join(", "));
+        let message = format!("{} failed: {}", counted(names.len(), "check"), names.join(", "));
         match failed_checks.first() {
             None => Ok(()),
             Some((Check::Config, _)) => Err(CliError::Usage(message)),
@@ -255,9 +256,4 @@ impl Report {
             .map(|finding| format!("{:?}: {}", finding.outcome, finding.message))
             .collect()
     }
-}
-
-/// A number and a noun with a regular plural.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

@@ -16,6 +16,7 @@ use conclave_proto::{
     reports::time_cell,
     tasks::people::{CREATED_MAX, OffboardRequest, OffboardResult, RemainingAccess, RotationItem},
 };
+use conclave_types::plural::counted;
 use std::io::{self, IsTerminal};
 
 /// Disable a person, revoke their credentials, and list what must be rotated
@@ -146,7 +147,7 @@ fn print_result(session: &VaultSession, result: &OffboardResult, format: Format)
 /// Who it is, and what becomes of their credentials.
 fn credential_sections(session: &VaultSession, result: &OffboardResult) -> Vec<String> {
     let (is_plan, count) = (result.report.dry_run, result.token_count);
-    let tokens = format!("{count} token{}", if count == 1 { "" } else { "s" });
+    let tokens = counted(count, "token");
     let summary = match (is_plan, result.person.is_disabled) {
         (true, false) => format!("Would disable them, and revoke {tokens} with all console sessions."),
         (true, true) => {

@@ -2,6 +2,7 @@
 
 use super::{Kind, ObjectRow, Report, Status, permission_rows};
 use crate::compare::Verdict;
+use conclave_types::plural::counted;
 
 /// One part of the report.
 struct Section {
@@ -164,10 +165,9 @@ fn comparison(report: &Report, rows_max: usize) -> Vec<Block> {
     let values = &report.values;
     if values.secrets + values.different > 0 {
         blocks.push(Block::Sentence(format!(
-            "Secrets: {} equal ({} version{}), {} different",
+            "Secrets: {} equal ({}), {} different",
             values.secrets,
-            values.versions,
-            if values.versions == 1 { "" } else { "s" },
+            counted(values.versions, "version"),
             values.different
         )));
     }

@@ -1,16 +1,14 @@
 //! Revokes an application's tokens when its login is replaced or removed. A token holds its policy by name, so it would
 //! otherwise get the access of the new login, or of the next application with that name. A user can also request it after a leak.
 
-use super::{
-    counted,
-    tokens::{self, Token, TokenFilter},
-};
+use super::tokens::{self, Token, TokenFilter};
 use crate::{
     Api, TaskError,
     permissions::Permissions,
     setup::{SetupName, auth_mounts::AuthMounts},
 };
 use conclave_proto::{messages::ErrorCode, tasks::TaskReport};
+use conclave_types::plural::counted;
 
 /// Keeps a search's URL short.
 const ROLES_PER_SEARCH: usize = 50;

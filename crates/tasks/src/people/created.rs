@@ -7,7 +7,6 @@ use super::{
     acme::{self, AcmeCredential},
     activity,
     certificates::{self, IssuedCertificate},
-    counted,
     directory::Account,
     inquiry::{AuthMount, Inquiry, has_credential_ended},
     passwords::{self, UserPassword},
@@ -21,6 +20,7 @@ use conclave_proto::{
     reports::{CredentialStatus, ExposureKind, ExposureRow},
     tasks::people::{CREATED_MAX, Credential, CredentialKind, LastUse},
 };
+use conclave_types::plural::counted;
 use serde_json::{Value, json};
 use std::{
     cmp::Reverse,

@@ -60,8 +60,3 @@ fn step(kind: &str, path: &str, outcome: StepOutcome) -> Step {
         data: None,
     }
 }
-
-/// Such as `1 token` or `2 tokens`.
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}

@@ -1,7 +1,6 @@
 //! Finds and revokes tokens.
 
 use super::{
-    counted,
     directory::Account,
     inquiry::{parse, time_ms},
     step,
@@ -15,6 +14,7 @@ use conclave_proto::{
         people::{Credential, CredentialKind, LastUse},
     },
 };
+use conclave_types::plural::counted;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
