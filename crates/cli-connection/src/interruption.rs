@@ -40,12 +40,13 @@ pub fn clean_up_on_signal(
     Ok(())
 }
 
-/// Removes the file's temporary form if a signal ends the process.
-pub fn discard_on_signal(file: &NewFile) -> io::Result<()> {
-    match file.temporary_path() {
-        Some(path) => clean_up_on_signal(&Arc::default(), move || drop(fs::remove_file(path))),
-        None => Ok(()),
+/// Removes the file's temporary form if a signal ends the process. Returns the flag that the signal sets.
+pub fn discard_on_signal(file: &NewFile) -> io::Result<Arc<AtomicBool>> {
+    let is_interrupted = Arc::default();
+    if let Some(path) = file.temporary_path() {
+        clean_up_on_signal(&is_interrupted, move || drop(fs::remove_file(path)))?;
     }
+    Ok(is_interrupted)
 }
 
 fn end_after_signal(mut signals: Signals) {

@@ -1,6 +1,6 @@
 //! An output file that can take hours to write, and so is likely to be interrupted.
 
-use conclave_cli_connection::interruption::clean_up_on_signal;
+use conclave_cli_connection::interruption::discard_on_signal;
 use conclave_cli_io::{CliError, new_file::NewFile};
 use std::{
     fs::{self, File, Metadata, Permissions},
@@ -21,10 +21,8 @@ pub(crate) struct OutputFile {
 
 impl OutputFile {
     pub(crate) fn begin(path: &Path) -> Result<Self, CliError> {
-        let (file, is_interrupted) = (NewFile::begin(path, 0o600)?, Arc::default());
-        if let Some(temporary_path) = file.temporary_path() {
-            clean_up_on_signal(&is_interrupted, move || drop(fs::remove_file(temporary_path)))?;
-        }
+        let file = NewFile::begin(path, 0o600)?;
+        let is_interrupted = discard_on_signal(&file)?;
         Ok(Self { file, is_interrupted })
     }
 
