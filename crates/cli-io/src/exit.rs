@@ -8,7 +8,7 @@
 //! | 3 | not found |
 //! | 4 | denied |
 //! | 5 | invalid |
-//! | 6 | unavailable (for example, a node stays sealed after `seal retry`), or the outcome is unknown |
+//! | 6 | unavailable (for example, a node stays sealed after `seal retry`), the outcome is unknown, or a check failed |
 
 use conclave_client::{ClientError, SettingsError};
 use conclave_pki::PkiError;
@@ -30,6 +30,9 @@ pub enum CliError {
     /// An input is invalid: a file, a configuration or the answer to a prompt.
     #[error("invalid: {0}")]
     Invalid(String),
+    /// A check that the user requested did not pass, although the cluster serves requests.
+    #[error("{0}")]
+    CheckFailed(String),
     /// Anything else.
     #[error("{0}")]
     Other(String),
@@ -42,7 +45,8 @@ impl CliError {
             Self::Client(ClientError::NotFound(_)) => 3,
             Self::Client(ClientError::Denied(_)) => 4,
             Self::Client(ClientError::Invalid(_)) | Self::Invalid(_) => 5,
-            Self::Client(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_)) => 6,
+            Self::Client(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_))
+            | Self::CheckFailed(_) => 6,
             Self::Client(ClientError::Other(_)) | Self::Other(_) => 1,
             Self::Usage(_) => 2,
         })
@@ -54,7 +58,7 @@ impl CliError {
             Self::Client(ClientError::NotFound(_)) => "not_found",
             Self::Client(ClientError::Denied(_)) => "denied",
             Self::Client(ClientError::Invalid(_)) | Self::Invalid(_) => "invalid",
-            Self::Client(ClientError::Unavailable(_)) => "unavailable",
+            Self::Client(ClientError::Unavailable(_)) | Self::CheckFailed(_) => "unavailable",
             Self::Client(ClientError::OutcomeUnknown(_)) => "outcome_unknown",
             Self::Client(ClientError::Other(_)) | Self::Other(_) => "failed",
             Self::Usage(_) => "usage",

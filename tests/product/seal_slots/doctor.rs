@@ -249,6 +249,11 @@ async fn a_default_installation_works_but_fails_the_checklist() {
         "manual checklist  alerts: ",
     );
     assert_eq!(items(&cluster, &["--production"], "fail"), missing);
+    let (_, printed) = run(&cluster, &["doctor", "--production"]);
+    assert!(
+        printed.contains("1 check failed: checklist") && !printed.contains("unavailable"),
+        "{printed}"
+    );
     expect(
         &cluster,
         &["doctor", "--recovery"],

@@ -244,6 +244,7 @@ impl Report {
             None => Ok(()),
             Some((Check::Config, _)) => Err(CliError::Usage(message)),
             Some((Check::Credential, _)) => Err(ClientError::Denied(message).into()),
+            Some((Check::Recovery | Check::Checklist, _)) => Err(CliError::CheckFailed(message)),
             Some(_) => Err(ClientError::Unavailable(message).into()),
         }
     }
