@@ -103,6 +103,7 @@ async fn every_kind_of_response_is_printed() {
         ("write auth/approle/role/web tll=1h --json", 0, r#"{"warning":"#),
         ("write auth/approle/role/web token_ttl=soon", 5, "token_ttl"),
         ("read auth/approle/role/web", 0, "bind_secret_id"),
+        ("write auth/approle/role/web token_ttl=1h", 0, "Done."),
         ("describe auth/approle/role/web", 0, "## PARAMETERS"),
         ("describe auth/approle/", 0, "## PATHS"),
         ("read --no-token sys/health --field sealed", 0, "false"),
@@ -115,6 +116,12 @@ async fn every_kind_of_response_is_printed() {
         admin.expect(&format!("api {arguments}"), code, &[part]);
     }
     assert_eq!(admin.succeed("api write auth/approle/role/web --json"), "{}\n");
+    admin.save("secret-id", "unknown");
+    admin.expect(
+        "api write auth/approle/role/web/secret-id/lookup secret_id=@secret-id",
+        0,
+        &["The response has no data."],
+    );
     let snapshot = admin.run("api read sys/storage/raft/snapshot", "");
     assert!(
         snapshot.status.success(),

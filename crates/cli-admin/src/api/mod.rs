@@ -136,7 +136,7 @@ impl Action {
         let (request, selection) = match self {
             Self::Read(query) => (
                 query.complete(VaultRequest::read(path))?,
-                query.response.selection(Selection::Fields),
+                query.response.selection(Selection::Lookup),
             ),
             Self::List(query) => (
                 query.complete(VaultRequest::list(path))?,
@@ -155,9 +155,14 @@ impl Action {
                     Self::Patch(_) => VaultRequest::patch(path, &body),
                     _ => VaultRequest::write(path, &body),
                 };
+                // Vault's API looks up credentials with a write, which keeps them out of the URL.
+                let selection = match path.ends_with("/lookup") {
+                    true => Selection::Lookup,
+                    false => Selection::Fields,
+                };
                 (
                     request.wrapped(change.response.wrap_ttl),
-                    change.response.selection(Selection::Fields),
+                    change.response.selection(selection),
                 )
             }
             Self::Delete { confirmation, .. } => {

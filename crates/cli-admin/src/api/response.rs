@@ -16,6 +16,8 @@ use zeroize::{Zeroize, Zeroizing};
 pub(super) enum Selection<'a> {
     /// A table of all fields.
     Fields,
+    /// The same for a request that changes nothing, so an empty response is not a confirmation.
+    Lookup,
     /// The keys of a list, one per line.
     Keys,
     /// The text of a path's help.
@@ -56,6 +58,10 @@ pub(super) fn print(body: &[u8], selection: Selection<'_>, format: Format) -> Re
         (Selection::Keys, _, Some(keys)) => write_line(&keys.join("\n")),
         (Selection::Help, ..) if content.contains_key("help") => {
             write_line(text_of(content["help"]).trim_end())
+        }
+        (Selection::Lookup, ..) if content.is_empty() => {
+            print_stderr("The response has no data.");
+            Ok(())
         }
         _ if content.is_empty() => {
             print_stderr("Done.");
