@@ -178,7 +178,7 @@ export function SecretIdDialog({ name, onDone, onClose }: { name: string; onDone
         <Checkbox
           checked={replace}
           onValue={setReplace}
-          hint="The application cannot log in again until it has the new one."
+          hint="The application cannot log in again until it has the new one. Its existing tokens stay valid."
         >
           Destroy its other secret IDs
         </Checkbox>
