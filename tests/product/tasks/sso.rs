@@ -5,7 +5,10 @@ use super::{
     issuer::{CLIENT_SECRET, Issuer, callback_query, parse_query},
     readable,
 };
-use conclave_testkit::providers::assert_error;
+use conclave_testkit::{
+    providers::assert_error,
+    stand_in::{MockProviderServer, Reply},
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -208,6 +211,14 @@ async fn setup_rejects_what_would_not_work_or_is_not_its_own() {
     }
     assert_eq!(issuer.server.request_count(), 0);
     fixture.root.delete("sys/policies/acl/reader").await.expect(204);
+    let untrusted = MockProviderServer::start_with_tls(|_| async { Reply::of("{}") }).await;
+    fixture
+        .fail(
+            &command.replace(issuer.url(), &untrusted.url),
+            5,
+            "--issuer-ca FILE",
+        )
+        .await;
     for (suffix, message) in [("/", "the final slash matters"), ("/other", "404")] {
         fixture
             .fail(

@@ -27,8 +27,12 @@ pub(super) async fn discover(app: &AppState, issuer: &str, ca: &str) -> Result<D
         ));
     }
     let failed = |error: ProviderError| {
+        let advice = match error.is_unknown_ca() {
+            true => ". Pass its CA with --issuer-ca FILE",
+            false => "",
+        };
         TaskError::invalid(format!(
-            "node {} cannot use the discovery document of {issuer}: {error}",
+            "node {} cannot use the discovery document of {issuer}: {error}{advice}",
             app.node_name
         ))
     };

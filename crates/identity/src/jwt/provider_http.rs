@@ -10,6 +10,7 @@ use conclave_files::{FileContentError as PemFault, pem};
 use conclave_outbound::{self as outbound, ServerTrust, is_loopback};
 use conclave_types::cache::BoundedCache;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT};
+use rustls::Error::InvalidCertificate;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use std::{fmt, sync::Arc};
@@ -50,6 +51,8 @@ pub struct ProviderError {
 #[derive(Clone, Debug)]
 pub(super) enum ProviderErrorKind {
     Unreachable(Arc<str>),
+    /// No trusted CA issued the provider's certificate.
+    UnknownCa(Arc<str>),
     Late,
     Busy,
     Status(StatusCode),
@@ -199,10 +202,17 @@ impl ProviderUrl {
     }
 }
 
+impl ProviderError {
+    /// Whether no trusted CA issued the provider's certificate.
+    pub fn is_unknown_ca(&self) -> bool {
+        matches!(self.fault, ProviderErrorKind::UnknownCa(_))
+    }
+}
+
 impl fmt::Display for ProviderErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreachable(reason) => write!(f, "is unreachable: {reason}"),
+            Self::Unreachable(reason) | Self::UnknownCa(reason) => write!(f, "is unreachable: {reason}"),
             Self::Late => f.write_str("did not respond in time"),
             Self::Busy => f.write_str("has too many pending requests"),
             Self::Status(status) if status.is_redirection() => {
@@ -282,7 +292,13 @@ impl ProviderClients {
             if error.is_timeout() {
                 return site.error(ProviderErrorKind::Late);
             }
-            site.error(ProviderErrorKind::Unreachable(outbound::describe(error).into()))
+            let (tls_error, reason) = (outbound::tls_error(&error), outbound::describe(error).into());
+            site.error(match tls_error {
+                Some(InvalidCertificate(problem)) if outbound::is_unknown_issuer(&problem) => {
+                    ProviderErrorKind::UnknownCa(reason)
+                }
+                _ => ProviderErrorKind::Unreachable(reason),
+            })
         };
         let response = request.send().await.map_err(transport_error)?;
         let status = response.status();
