@@ -16,6 +16,7 @@ mod operations;
 mod options;
 pub(crate) mod peer_message;
 mod peer_service;
+mod removal;
 mod start;
 mod status_publisher;
 mod tasks;
@@ -493,6 +494,7 @@ impl Cluster {
 pub(crate) struct Inner {
     options: ClusterOptions,
     start_time: Instant,
+    removal: removal::RemovalDetector,
     raft: RaftNode,
     store: Arc<Store>,
     clocks: Arc<dyn Clocks>,

@@ -3,7 +3,8 @@
 use super::{
     ClusterDependencies, ClusterOptions, ClusterStatus, Inner, Leadership, StartError,
     change_records::ChangeAuthorizations, disk_headroom::HeadroomProbe, joins::Joins, leadership,
-    options::raft_options, peer_service::PeerRpcHandler, status_publisher, tasks::Tasks, upkeep,
+    options::raft_options, peer_service::PeerRpcHandler, removal::RemovalDetector, status_publisher,
+    tasks::Tasks, upkeep,
 };
 use crate::{
     agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrubber},
@@ -89,6 +90,7 @@ async fn open_and_spawn(
         forwarded_admission: Arc::new(Semaphore::new(options.proposal_queue_bytes)),
         options,
         start_time: Instant::now(),
+        removal: RemovalDetector::default(),
         raft,
         store,
         clocks,

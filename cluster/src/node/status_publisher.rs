@@ -85,10 +85,7 @@ impl Inner {
         }
         let meta = view.meta();
         let report = *self.clock_report.borrow();
-        let is_removed = report.removed_per_quorum
-            || raft
-                .raft_id
-                .is_some_and(|local_id| !raft.members.is_empty() && !raft.members.contains_key(&local_id));
+        let is_removed = self.removal.is_removed(raft.raft_id, &raft.members) || report.removed_per_quorum;
         let staleness = self.barriers.staleness();
         Ok(ClusterStatus {
             dev: self.raft.dev(),
