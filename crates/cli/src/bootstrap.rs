@@ -125,5 +125,5 @@ fn print_report(
     })
 }
 
-const NEXT_STEPS: &str = "Start this node. Then empty the other nodes' data directories, start them, and add them one by one: \
+const NEXT_STEPS: &str = "Stop the other nodes and empty their data directories. Then start this node and the others, and add them one by one: \
                     conclave cluster add NAME, conclave cluster promote NAME";
