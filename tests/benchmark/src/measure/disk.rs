@@ -1,12 +1,13 @@
-//! Measures a data directory's disk usage, in total and by column family.
+//! Measures a data directory's disk usage, in total, by column family and of the audit files.
 
 use crate::BenchmarkError;
+use conclave_audit_files::is_audit_file_name;
 use rocksdb::{DB, Options};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     os::unix::fs::MetadataExt,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// The disk usage of a directory.
@@ -47,8 +48,7 @@ fn add(folder: &Path, usage: &mut DiskUsage, seen: &mut BTreeSet<u64>) -> io::Re
 /// # Errors
 /// Fails if the database cannot be opened.
 pub(crate) fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, BenchmarkError> {
-    let state = data_dir.join("state");
-    let generation = state.join(fs::read_to_string(state.join("current"))?.trim());
+    let generation = current_generation(data_dir)?;
     let options = Options::default();
     let names = DB::list_cf(&options, &generation)?;
     let opened = DB::open_cf_for_read_only(&options, &generation, &names, false)?;
@@ -59,7 +59,48 @@ pub(crate) fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, Ben
     Ok(sizes)
 }
 
+/// Returns the size of a stopped node's audit files, which hold the entries that have left the column families.
+///
+/// # Errors
+/// Fails if the state's directory cannot be read.
+pub(crate) fn audit_file_bytes(data_dir: &Path) -> io::Result<u64> {
+    let mut bytes = 0;
+    for entry in fs::read_dir(current_generation(data_dir)?)? {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(is_audit_file_name) {
+            bytes += entry.metadata()?.len();
+        }
+    }
+    Ok(bytes)
+}
+
+fn current_generation(data_dir: &Path) -> io::Result<PathBuf> {
+    let state = data_dir.join("state");
+    Ok(state.join(fs::read_to_string(state.join("current"))?.trim()))
+}
+
 /// Converts bytes to MiB.
 pub(crate) fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_audit_files_count_as_such() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let generation = data_dir.path().join("state/generation-2");
+        fs::create_dir_all(&generation).unwrap();
+        fs::write(data_dir.path().join("state/current"), "generation-2\n").unwrap();
+        for (name, bytes) in [
+            ("audit-00000000000000008192.segment", 300),
+            ("audit-00000000000000008192.heads", 20),
+            ("000012.sst", 1),
+        ] {
+            fs::write(generation.join(name), vec![0; bytes]).unwrap();
+        }
+        assert_eq!(audit_file_bytes(data_dir.path()).unwrap(), 320);
+    }
 }

@@ -31,7 +31,7 @@ mod turns;
 mod usage;
 
 pub(crate) use background::BackgroundLoad;
-pub(crate) use disk::{measure_usage, mebibytes, state_tables};
+pub(crate) use disk::{audit_file_bytes, measure_usage, mebibytes, state_tables};
 pub(crate) use estimate::Estimate;
 pub(crate) use fill::{FILLERS, fill, perform_all};
 pub(crate) use latency_log::{IntervalLatency, LatencyLog, LoggingDriver};

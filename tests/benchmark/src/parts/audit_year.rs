@@ -4,7 +4,7 @@
 use super::{conclave, default_secrets};
 use crate::{
     BenchmarkError,
-    measure::{fill, state_tables, thousands},
+    measure::{audit_file_bytes, fill, state_tables, thousands},
     options::Options,
     peers::{Cluster, Conclave, spread_over},
     progress::log_progress,
@@ -38,9 +38,10 @@ pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let follower = (cluster.leader().await? + 1) % cluster.len();
     cluster.stop(follower).await?;
     let tables = state_tables(cluster.data_dir(follower))?;
-    // These column families hold the entries, their indexes and the Merkle tree.
+    // These column families hold the newest entries, their indexes and the Merkle tree.
     let of_audit = tables.iter().filter(|(name, _)| name.starts_with("audit"));
-    let stored_bytes: u64 = of_audit.map(|(_, bytes)| bytes).sum();
+    let stored_bytes =
+        of_audit.map(|(_, bytes)| bytes).sum::<u64>() + audit_file_bytes(cluster.data_dir(follower))?;
 
     let count = records as f64;
     // A year's proofs are longer, by one hash for each doubling of the tree.

@@ -3,7 +3,7 @@
 use super::{VALUE_BYTES, conclave, etcd, secrets};
 use crate::{
     BenchmarkError,
-    measure::{fill, measure_usage, mebibytes, state_tables, thousands},
+    measure::{audit_file_bytes, fill, measure_usage, mebibytes, state_tables, thousands},
     options::Options,
     peers::Cluster,
     progress::log_progress,
@@ -68,12 +68,12 @@ fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], Benchma
     ])
 }
 
-/// Returns the breakdown of a stopped node's data directory, and its size in MiB without the audit column
-/// families.
+/// Returns the breakdown of a stopped node's data directory, and its size in MiB without the audit log.
 fn usage_breakdown(data_dir: &Path) -> Result<(Table, f64), BenchmarkError> {
     let mut table = Table::new(&["a stopped Conclave follower", "MiB"]);
     let total = measure_usage(data_dir)?.bytes;
-    let (mut in_tables, mut audit) = (0, 0);
+    let audit_files = audit_file_bytes(data_dir)?;
+    let (mut in_tables, mut audit) = (0, audit_files);
     for (family, bytes) in state_tables(data_dir)? {
         in_tables += bytes;
         if family.starts_with("audit") {
@@ -88,17 +88,18 @@ fn usage_breakdown(data_dir: &Path) -> Result<(Table, f64), BenchmarkError> {
         measure_usage(&data_dir.join("log"))?.bytes,
     );
     let rest = [
-        ("state: other files", state.saturating_sub(in_tables)),
+        ("state: audit files", audit_files),
+        (
+            "state: other files",
+            state.saturating_sub(in_tables + audit_files),
+        ),
         ("log", log),
         (
             "snapshot files not shared with the state",
             total.saturating_sub(state + log),
         ),
         ("all", total),
-        (
-            "all except the audit column families",
-            total.saturating_sub(audit),
-        ),
+        ("all except the audit log", total.saturating_sub(audit)),
     ];
     for (what, bytes) in rest {
         table.row([what.to_owned(), thousands(mebibytes(bytes))]);

@@ -41,7 +41,7 @@ impl<'c> WriteBreakdown<'c> {
                 table.row([format!("tables of {family}"), thousands(bytes)]);
             }
         }
-        let other = "other: Raft logs, in whole pages, and file system metadata";
+        let other = "other: audit files, Raft logs in whole pages, and file system metadata";
         table.row([other.to_owned(), thousands(other_bytes)]);
         table.row(["all".to_owned(), thousands(total_bytes)]);
         table.show();
