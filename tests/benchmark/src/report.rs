@@ -261,7 +261,8 @@ impl Report {
 impl Page {
     /// Removes the page's figures, unless the run repeats only some parts, and describes the run.
     fn begin(path: PathBuf, options: &Options, provenance: &Provenance) -> Result<Self, BenchmarkError> {
-        let Provenance { began, commit, .. } = provenance;
+        // Guides name releases. The report has the commit.
+        let (began, version) = (&provenance.began, env!("CARGO_PKG_VERSION"));
         let mut run_text = if options.only.is_empty() {
             markers::update_file(&path, page::cleared)?;
             let (host, programs) = (
@@ -269,14 +270,14 @@ impl Page {
                 host::compared_programs(&options.setup)?,
             );
             format!(
-                "All figures are from one run of `make bench` at commit {commit}, begun {began}, on one host with\n\
+                "All figures are from one run of `make bench` with version {version}, begun {began}, on one host with\n\
                  {host}, with {programs}."
             )
         } else {
             let document = fs::read_to_string(&path)?;
             let (earlier_text, parts) = (page::run_text(&document)?, options.only_names());
             format!(
-                "{earlier_text}The figures of `--only {parts}` were measured again at commit {commit}, on {began}."
+                "{earlier_text}The figures of `--only {parts}` were measured again with version {version}, on {began}."
             )
         };
         if let Some(caveat) = options.caveat() {
