@@ -283,22 +283,27 @@ async fn the_metadata_service_is_used_only_if_it_is_the_configured_source() {
     // A token, the role's name and its keys, which are then cached.
     assert_eq!(s3.state().metadata_requests, 3);
 
-    let endpoint = format!("s3.endpoint={}", s3.endpoint);
-    let mut list = cluster.command();
-    list.env_remove("CONCLAVE_CONFIG")
-        .env_remove("AWS_SESSION_TOKEN")
-        .env("AWS_ACCESS_KEY_ID", ACCESS_KEY)
-        .env("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
-        .args(["backup", "list", "s3://bucket", "--set", &endpoint]);
-    let requests = s3.state().requests;
-    let without_source = list.output().expect("it runs");
+    let list = |s3: &MockS3| {
+        let endpoint = format!("s3.endpoint={}", s3.endpoint);
+        let mut command = cluster.command();
+        command
+            .env_remove("CONCLAVE_CONFIG")
+            .env_remove("AWS_SESSION_TOKEN")
+            .env("AWS_ACCESS_KEY_ID", ACCESS_KEY)
+            .env("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
+            .args(["backup", "list", "s3://bucket", "--set", &endpoint]);
+        command
+    };
+    // The node lists its own bucket after a backup, which would add to the count of requests.
+    let idle_s3 = MockS3::start().await;
+    let without_source = list(&idle_s3).output().expect("it runs");
     assert_eq!(without_source.status.code(), Some(2), "{without_source:?}");
     assert_contains(
         &String::from_utf8_lossy(&without_source.stderr),
         "aws.credentials: is required",
     );
-    assert_eq!(s3.state().requests, requests);
-    let listed = list
+    assert_eq!(idle_s3.state().requests, 0);
+    let listed = list(&s3)
         .args(["--set", "aws.credentials=environment"])
         .output()
         .expect("it runs");
