@@ -65,7 +65,8 @@ check_sbom() {
   jq -r '.components[].name' "$sbom" >"$folder/components"
   for component in $present; do grep -qxF "$component" "$folder/components" || fail "$sbom lacks $component"; done
   for component in $absent; do ! grep -qxF "$component" "$folder/components" || fail "$sbom has $component"; done
-  expect '[]' "$(jq -c '[.. | strings | select(test("^/|file:|/(tmp|home|root)/"))]' "$sbom")"
+  # No local paths. The CPE of a crate such as same-file is not a URL.
+  expect '[]' "$(jq -c '[.. | strings | select(test("^/|file:/|(?<!-)file:|/(tmp|home|root)/"))]' "$sbom")"
   expect '[]' "$(jq -c '[.components[] | select(.licenses == null) | .name]' "$sbom")"
   expect true "$(jq '([.components[]."bom-ref"] | sort) == ([.dependencies[].dependsOn[]] | unique)' "$sbom")"
 
