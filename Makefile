@@ -9,7 +9,7 @@ PACKAGES = $(or $(CARGO_TARGET_DIR),target)/debian
 ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev docs client check-macos test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps needs
+.PHONY: help dev docs client check-macos test test-all test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-deps needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -61,6 +61,7 @@ help:
 	@echo 'Test against other software:'
 	@echo '  make clients                test with OpenTofu, SOPS, cosign, Spring, Vault and more (needs Go, Python, Maven)'
 	@echo '  make references             compare with a real Vault 2.0, Vault Agent and Kubernetes API server'
+	@echo '  make test-console           test every page of the web console in Chromium; make test-all has only the core tests'
 	@echo '  make first-day              set up a team by CLI and in the console, with a real OIDC provider and Kubernetes'
 	@echo '  make openbao OPENBAO=PATH   test an import from OpenBao; PATH is its bao binary'
 	@echo '  make helm-rollout           test rolling updates of the Helm chart against a real Kubernetes API server'
@@ -131,11 +132,16 @@ references: deps
 	@scripts/test --test databases --test white_box -- --ignored drivers::mysql::mysql_ database_drivers::mysql_
 	@scripts/test --test logins -- --ignored ::reference:: ldap::active_directory:: github::failures::
 
-# An administrator's first day, by CLI and in Chromium. See docs/dev/testing.md.
-first-day: deps
+browser-deps: deps
 	@scripts/install-console-deps
 	@test -x "$${CONCLAVE_CHROMIUM:-/usr/bin/chromium}" || scripts/install-bridge-deps
 	cargo build --release --workspace --bin conclave
+
+test-console: browser-deps
+	@CONCLAVE_TESTED_PROGRAM="$${CONCLAVE_TESTED_PROGRAM:-$(BUILT)/conclave}" npm --prefix console test
+
+# An administrator's first day, by CLI and in Chromium. See docs/dev/testing.md.
+first-day: browser-deps
 	@kubernetes="$$(scripts/install-kubernetes-deps --without-networking)" && CONCLAVE_KUBERNETES_DIR="$$kubernetes" \
 	  CONCLAVE_TESTED_PROGRAM="$${CONCLAVE_TESTED_PROGRAM:-$(BUILT)/conclave}" npm --prefix console run first-day
 

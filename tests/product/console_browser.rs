@@ -1,4 +1,5 @@
-//! Runs the web console's Playwright tests, which are in `console/tests` and start their own nodes.
+//! Runs the web console's unit tests and core browser tests, which are in `console/tests` and start their own nodes.
+//! `make test-console` runs the other browser tests too.
 
 mod clients {
     use conclave_testkit::{BINARY, programs, repository, skip};
@@ -12,11 +13,13 @@ mod clients {
         }
         let install = Command::new(repository().join("scripts/install-console-deps"));
         programs::run("install", install).await;
-        let mut tests = Command::new("npm");
-        tests
-            .args(["test", "--silent"])
+        // The output is inherited, so that a timeout shows how far the tests got.
+        let status = Command::new("npm")
+            .args(["run", "--silent", "test:core"])
             .current_dir(repository().join("console"))
-            .env("CONCLAVE_TESTED_PROGRAM", *BINARY);
-        programs::run("Playwright", tests).await;
+            .env("CONCLAVE_TESTED_PROGRAM", *BINARY)
+            .status()
+            .expect("npm runs");
+        assert!(status.success(), "Playwright: {status}");
     }
 }
