@@ -7,9 +7,10 @@ PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
 PACKAGES = $(or $(CARGO_TARGET_DIR),target)/debian
 ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
+TESTED_PROGRAM = $(or $(CONCLAVE_TESTED_PROGRAM),$(BUILT)/conclave)
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev docs client check-macos test test-all test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-deps needs
+.PHONY: help dev docs client check-macos test test-all test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-and-binary needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -132,18 +133,18 @@ references: deps
 	@scripts/test --test databases --test white_box -- --ignored drivers::mysql::mysql_ database_drivers::mysql_
 	@scripts/test --test logins -- --ignored ::reference:: ldap::active_directory:: github::failures::
 
-browser-deps: deps
+browser-and-binary: deps
 	@scripts/install-console-deps
 	@test -x "$${CONCLAVE_CHROMIUM:-/usr/bin/chromium}" || scripts/install-bridge-deps
 	cargo build --release --workspace --bin conclave
 
-test-console: browser-deps
-	@CONCLAVE_TESTED_PROGRAM="$${CONCLAVE_TESTED_PROGRAM:-$(BUILT)/conclave}" npm --prefix console test
+test-console: browser-and-binary
+	@CONCLAVE_TESTED_PROGRAM="$(TESTED_PROGRAM)" npm --prefix console test
 
 # An administrator's first day, by CLI and in Chromium. See docs/dev/testing.md.
-first-day: browser-deps
+first-day: browser-and-binary
 	@kubernetes="$$(scripts/install-kubernetes-deps --without-networking)" && CONCLAVE_KUBERNETES_DIR="$$kubernetes" \
-	  CONCLAVE_TESTED_PROGRAM="$${CONCLAVE_TESTED_PROGRAM:-$(BUILT)/conclave}" npm --prefix console run first-day
+	  CONCLAVE_TESTED_PROGRAM="$(TESTED_PROGRAM)" npm --prefix console run first-day
 
 # The Vault import tests, with OpenBao as the source.
 openbao: deps
