@@ -149,7 +149,7 @@ def add_team_and_application(site: "Site", page: "Page") -> None:
 
     step("the application on its own host")
     host = site.nodes["node-1"]
-    for name in ("secret-id", "conclave-ca.pem"):
+    for name in ("checkout-secret-id", "conclave-ca.pem"):
         shutil.copy(workstation.home / name, host.home)
     export = next(line for line in printed.splitlines() if line.startswith("export "))
     page.run.check(host.succeed(f"{export}; {page.run.command.replace('ROLE_ID', role_id)}"))
