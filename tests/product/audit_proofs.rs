@@ -589,6 +589,8 @@ async fn pruned_entries_are_distinguished_from_omitted_ones() {
     client.put("prod/db", b"value").await.expect("a put");
     for _ in 0..250 {
         client.get("prod/db", None).await.expect("a get");
+        // `--since` can separate the last pruned entry from the next only if their milliseconds differ.
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
     // Stop pruning, so that all the following exports see the same state.
     auditor
