@@ -7,6 +7,9 @@ import { firstLine, REPOSITORY } from "./support/cluster";
 import { startRewritingProxy } from "./support/proxy";
 import { choose, expect, expectAccessible, logIn, settle, test } from "./support/test";
 
+/** For a session or token that a test lets expire. It must outlast a page load, which takes seconds on a busy machine. */
+const SHORT_TTL_MS = 15_000;
+
 const account = (page: Page, name: string) => page.getByRole("button", { name: `Account: ${name}` });
 const loginHeading = (page: Page) => page.getByRole("heading", { name: "Log in to Conclave" });
 
@@ -159,12 +162,13 @@ test("disabling the entity ends the login", async ({ page, cluster }) => {
 });
 
 test("input keeps a session alive, and without it the session ends", async ({ page, startCluster }) => {
-  const cluster = await startCluster({ nodes: 1, settings: { "console.idle_timeout_ms": 4000 } });
+  test.slow();
+  const cluster = await startCluster({ nodes: 1, settings: { "console.idle_timeout_ms": SHORT_TTL_MS } });
   await logIn(page, cluster, "root");
   const startMs = Date.now();
   await expect(async () => {
     await page.keyboard.press("Shift");
-    expect(Date.now() - startMs).toBeGreaterThan(5000);
+    expect(Date.now() - startMs).toBeGreaterThan(SHORT_TTL_MS + 1000);
   }).toPass({ intervals: [200] });
   await page.reload();
   await expect(page.getByText("No secrets here")).toBeVisible();
@@ -237,9 +241,14 @@ test("behind a proxy that rewrites Host, the login page names the setting", asyn
 });
 
 test("input keeps a short token alive, and without it the token expires", async ({ page, startCluster }) => {
+  test.slow();
   const cluster = await startCluster({ nodes: 1 });
   await cluster.vault("sys/auth/userpass", { type: "userpass" });
-  await cluster.vault("auth/userpass/users/ada", { password: "demo", token_ttl: "8s", token_max_ttl: "8h" });
+  await cluster.vault("auth/userpass/users/ada", {
+    password: "demo",
+    token_ttl: SHORT_TTL_MS / 1000,
+    token_max_ttl: "8h",
+  });
   let renewals = 0;
   page.on("response", (response) => {
     if (response.url().endsWith("/renew-self") && response.ok()) renewals++;
@@ -249,8 +258,8 @@ test("input keeps a short token alive, and without it the token expires", async 
   await expect(async () => {
     await page.keyboard.press("Shift");
     expect(renewals).toBeGreaterThanOrEqual(5);
-  }).toPass({ intervals: [200], timeout: 30_000 });
+  }).toPass({ intervals: [200], timeout: 3 * SHORT_TTL_MS });
   await expect(account(page, "ada")).toBeVisible();
-  await expect(page.getByText("Your session has ended")).toBeVisible({ timeout: 30_000 });
+  await expect(page.getByText("Your session has ended")).toBeVisible({ timeout: 3 * SHORT_TTL_MS });
   expect(renewals).toBeLessThanOrEqual(6);
 });
