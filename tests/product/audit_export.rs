@@ -1,7 +1,9 @@
 //! The audit commands outside the default mount: filters, CSV, and what an export of a mount, a pattern or a
 //! caller proves, according to both verifiers.
 
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, repository, vault::Vault};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually, programs::has_python_module, repository, vault::Vault,
+};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -392,10 +394,7 @@ impl Auditor {
             Some(if is_valid { 0 } else { 5 }),
             "{output:?}"
         );
-        let imports = Command::new("python3")
-            .args(["-c", "import cryptography"])
-            .output();
-        if imports.is_ok_and(|imports| imports.status.success()) {
+        if has_python_module("cryptography") {
             let mut python = Command::new("python3");
             python.arg(repository().join("docs/verify_audit.py"));
             let second = python

@@ -3,7 +3,7 @@
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::AuditListRequest;
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, go::GoModule, skip};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, go::GoModule, programs::has_python_module, skip};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -817,10 +817,7 @@ impl Auditor {
 }
 
 fn has_python() -> bool {
-    let imports = Command::new("python3")
-        .args(["-c", "import cryptography"])
-        .output();
-    imports.is_ok_and(|output| output.status.success())
+    has_python_module("cryptography")
 }
 
 impl Bundle {

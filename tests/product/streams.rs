@@ -5,7 +5,8 @@ use crate::crud::caller::Crud;
 use conclave_load::Target;
 use conclave_proto::messages::AuditListRequest;
 use conclave_testkit::{
-    Identity, TIMEOUT, TestCluster, eventually, load::Load, setec::send, skip, vault::Vault,
+    Identity, TIMEOUT, TestCluster, eventually, load::Load, programs::has_python_module, setec::send, skip,
+    vault::Vault,
 };
 use reqwest::{Method, Response};
 use rustix::process::Signal;
@@ -756,8 +757,7 @@ fn check_schema(name: &str, events: &[Value]) {
     const PROGRAM: &str = "import json, sys; from jsonschema import Draft202012Validator as V; \
                            s = json.load(open(sys.argv[1])); V.check_schema(s); \
                            [V(s).validate(event) for event in json.load(sys.stdin)]";
-    let has_package = Command::new("python3").args(["-c", "import jsonschema"]).output();
-    if !has_package.is_ok_and(|output| output.status.success()) {
+    if !has_python_module("jsonschema") {
         return skip("validating against docs/schemas needs Python 3 with the package jsonschema");
     }
     let schema = conclave_testkit::repository().join(format!("docs/schemas/{name}.json"));

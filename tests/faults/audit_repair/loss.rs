@@ -5,7 +5,7 @@ use super::fixture::{
     name_of, text,
 };
 use crate::corruption::log_of;
-use conclave_testkit::{TIMEOUT, eventually, repository, skip};
+use conclave_testkit::{TIMEOUT, eventually, programs::has_python_module, repository, skip};
 use serde_json::Value;
 use std::{
     fs,
@@ -431,10 +431,7 @@ fn assert_verifies_only_with_loss(fixture: &Fixture, bundle: &Path, keys: &str, 
 fn verify(fixture: &Fixture, bundle: &Path, keys: &str, options: &[&str]) -> Vec<Result<String, String>> {
     let command = ["audit", "verify", text(bundle), "--key", keys, "--allow-pruned"];
     let mut results = vec![fixture.run(&[&command[..], options].concat())];
-    let imports = Command::new("python3")
-        .args(["-c", "import cryptography"])
-        .output();
-    if !imports.is_ok_and(|imports| imports.status.success()) {
+    if !has_python_module("cryptography") {
         skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
         return results;
     }

@@ -5,7 +5,7 @@ use super::{
     moto::{Key, policy},
 };
 use conclave_testkit::{
-    programs::{assert_succeeded, examples::run_page, interop},
+    programs::{assert_succeeded, examples::run_page, has_python_module, interop},
     repository, skip,
 };
 use serde_json::{Value, json};
@@ -42,8 +42,7 @@ fn client(fixture: &Fixture, program: impl AsRef<OsStr>, key: &Key) -> Command {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_vault_cli_hvac_and_botocore_log_in() {
-    let import = Command::new("python3").args(["-c", "import hvac"]).output().await;
-    if !import.is_ok_and(|output| output.status.success()) {
+    if !has_python_module("hvac") {
         return skip("AWS logins of third-party clients: they need python3 and hvac (pip install hvac)");
     }
     let Some((fixture, moto)) = Fixture::with_moto().await else {

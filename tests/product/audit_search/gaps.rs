@@ -2,7 +2,9 @@
 
 use super::{SearchResult, all_pages, reads, request};
 use conclave_proto::audit_gap::GapKind;
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, repository, vault::Vault};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually, programs::has_python_module, repository, vault::Vault,
+};
 use conclave_types::time::saturating_timestamp;
 use serde_json::{Value, json};
 use std::{fs, process::Command};
@@ -75,10 +77,7 @@ impl Verdicts {
         let keys = cluster.succeed(&["audit", "key"]);
         let verify = ["audit", "verify", &bundle, "--key", &keys];
         let json = cluster.succeed(&[&["--json"], &verify[..]].concat());
-        let imports = Command::new("python3")
-            .args(["-c", "import cryptography"])
-            .output();
-        let python = imports.is_ok_and(|imports| imports.status.success()).then(|| {
+        let python = has_python_module("cryptography").then(|| {
             let mut python = Command::new("python3");
             python.arg(repository().join("docs/verify_audit.py"));
             let output = python.args([&bundle, &keys]).output().expect("python3 runs");

@@ -3,7 +3,7 @@
 use super::caller::Crud;
 use conclave_testkit::{
     TestCluster,
-    programs::{assert_succeeded, interop},
+    programs::{assert_succeeded, has_python_module, interop},
     skip,
 };
 use proptest::{
@@ -22,10 +22,7 @@ mod clients {
 
     #[tokio::test]
     async fn uri_parsing_matches_the_official_parser() {
-        let is_there = Command::new("python3")
-            .args(["-c", "import secrets_sdk"])
-            .output();
-        if !is_there.is_ok_and(|output| output.status.success()) {
+        if !has_python_module("secrets_sdk") {
             return skip(
                 "the official parser: it needs python3 and secrets-sdk (pip install secrets-sdk==0.1.0)",
             );

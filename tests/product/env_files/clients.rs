@@ -3,15 +3,14 @@
 use super::round_trip::ExportedFile;
 use conclave_testkit::{
     TestCluster,
-    programs::{assert_succeeded, interop},
+    programs::{assert_succeeded, has_python_module, interop},
     skip,
 };
 use std::process::Command;
 
 #[tokio::test]
 async fn python_dotenv_reads_every_exported_value() {
-    let probe = Command::new("python3").args(["-c", "import dotenv"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
+    if !has_python_module("dotenv") {
         return skip("python-dotenv: it needs python3 and the package (pip install python-dotenv)");
     }
     let script = "import dotenv, json, sys; print(json.dumps(dotenv.dotenv_values(sys.argv[1])))";

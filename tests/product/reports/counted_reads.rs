@@ -6,7 +6,9 @@ use conclave_proto::{
     audit_search::{AuditSearchEntry, AuditSearchPage, AuditSearchRequest, AuditSelection},
     reports::{ConsumerRow, ExposureKind, ExposureRow, ReportRequest, ReportSummary},
 };
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, repository, skip, vault::Vault};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually, programs::has_python_module, repository, skip, vault::Vault,
+};
 use conclave_types::time::timestamp;
 use serde_json::{Value, json};
 use std::{fs, process::Command};
@@ -152,10 +154,7 @@ fn check_bundle(cluster: &TestCluster, count_detail: &str) {
         "{table}"
     );
 
-    let imports = Command::new("python3")
-        .args(["-c", "import cryptography"])
-        .output();
-    if !imports.is_ok_and(|imports| imports.status.success()) {
+    if !has_python_module("cryptography") {
         return skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
     }
     let mut python = Command::new("python3");

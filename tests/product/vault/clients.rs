@@ -12,7 +12,7 @@ mod transit;
 use conclave_testkit::{
     TestCluster,
     go::GoModule,
-    programs::{assert_succeeded, interop, run},
+    programs::{assert_succeeded, has_python_module, interop, run},
     repository, skip,
 };
 use std::{
@@ -120,11 +120,10 @@ impl Client {
                 });
             }
         }
-        match Command::new("python3").args(["-c", "import hvac"]).output() {
-            Ok(output) if output.status.success() => {
-                clients.push(Self::new("hvac", "python3".into(), Some("vault-hvac/check.py")));
-            }
-            _ => skip("Vault's client for Python: it needs python3 and hvac (pip install hvac)"),
+        if has_python_module("hvac") {
+            clients.push(Self::new("hvac", "python3".into(), Some("vault-hvac/check.py")));
+        } else {
+            skip("Vault's client for Python: it needs python3 and hvac (pip install hvac)");
         }
         if interop("vault-node/node_modules/node-vault").exists() {
             clients.push(Self::new(

@@ -14,6 +14,14 @@ pub fn interop(path: &str) -> PathBuf {
     crate::repository().join("tests/interop").join(path)
 }
 
+/// Whether `python3` is installed and can import a module.
+pub fn has_python_module(name: &str) -> bool {
+    let output = Command::new("python3")
+        .args(["-c", &format!("import {name}")])
+        .output();
+    output.is_ok_and(|output| output.status.success())
+}
+
 /// Runs a program and asserts that it succeeds.
 pub async fn run(what: &str, mut program: Command) {
     let output = tokio::task::spawn_blocking(move || program.output()).await;
