@@ -279,7 +279,7 @@ async fn a_watch_rides_out_outages() {
         return;
     };
     let token = application_token(&fixture).await;
-    fixture.write_role("short", json!({"default_ttl": 2})).await;
+    fixture.write_role("short", json!({"default_ttl": 6})).await;
     let arguments = "run --watch --interval 1 --timeout 2 --credentials database/creds/short";
     let server = Server::start(command(&fixture.cluster, &token, arguments));
     let first = server.wait_for_start(1).await;

@@ -63,7 +63,7 @@ async fn a_login_lasts_until_the_logout_revokes_it() {
 async fn an_expired_login_names_the_next_step() {
     let (cluster, root) = start().await;
     let user = User::new(&cluster);
-    root.post("auth/userpass/users/ada", json!({"token_ttl": "1s"}))
+    root.post("auth/userpass/users/ada", json!({"token_ttl": "6s"}))
         .await
         .expect(204);
     user.log_in_as_ada().await;

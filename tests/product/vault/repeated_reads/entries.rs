@@ -276,13 +276,13 @@ async fn windows_versions_and_tokens_expire() {
     change(
         &root,
         "long/metadata/brief",
-        json!({"delete_version_after": "2s"}),
+        json!({"delete_version_after": "6s"}),
     )
     .await;
-    set_window(&root, "secret", 2).await;
+    set_window(&root, "secret", 6).await;
     root.put("steady", json!({"a": "b"})).await;
 
-    let (app, _) = root.create_token(json!({"policies": ["app"], "ttl": "2s"})).await;
+    let (app, _) = root.create_token(json!({"policies": ["app"], "ttl": "6s"})).await;
     open_window(&cluster, 0, async || app.get("long/data/app").await).await;
     change(&root, "long/data/brief", json!({"data": {"a": "b"}})).await;
     open_window(&cluster, 0, async || root.get("long/data/brief").await).await;
