@@ -53,14 +53,14 @@ const FORBIDDEN_WORDS: [&str; 8] = [
 ];
 /// The crates that handle only ciphertext, and their directories.
 const CIPHERTEXT_ONLY: [(&str, &str); 8] = [
-    ("conclave-audit-files", "crates/audit-files"),
-    ("conclave-audit-retention", "crates/audit-retention"),
-    ("conclave-backoff", "crates/backoff"),
+    ("conclave-audit-files", "crates/replication/audit-files"),
+    ("conclave-audit-retention", "crates/base/audit-retention"),
+    ("conclave-backoff", "crates/base/backoff"),
     ("conclave-cluster", "cluster"),
-    ("conclave-files", "crates/files"),
+    ("conclave-files", "crates/base/files"),
     ("conclave-raft", "raft"),
-    ("conclave-state-machine", "crates/state-machine"),
-    ("conclave-state-types", "crates/state-types"),
+    ("conclave-state-machine", "crates/replication/state-machine"),
+    ("conclave-state-types", "crates/replication/state-types"),
 ];
 /// Every crate of the server depends on this one, so a package without it is not recompiled when the server changes.
 const LOWEST_SERVER_CRATE: &str = "conclave-raft";
@@ -161,7 +161,7 @@ fn the_client_has_linux_only_code_in_one_crate() {
     let violations: Vec<_> = files.iter().filter(is_linux_only).collect();
     assert!(
         files.len() > 100 && violations.is_empty(),
-        "move this code to crates/platform: {violations:?}"
+        "move this code to crates/base/platform: {violations:?}"
     );
 }
 

@@ -1,4 +1,4 @@
-//! The commit that `crates/commit` gives a binary is true, and rebuilds no more than it must. Each test builds a tiny
+//! The commit that `crates/base/commit` gives a binary is true, and rebuilds no more than it must. Each test builds a tiny
 //! package with a library and a binary, like the root package.
 
 use conclave_testkit::repository;
@@ -20,7 +20,7 @@ name = "sample"
 edition = "2024"
 
 [dependencies]
-conclave-commit = { path = "crates/commit" }
+conclave-commit = { path = "crates/base/commit" }
 
 [profile.dev]
 debug = false
@@ -106,7 +106,7 @@ impl Source {
     fn copy(directory: &Path) -> Self {
         let source = Self(directory.to_owned());
         for file in ["Cargo.toml", "src/lib.rs", "src/checkout.rs"] {
-            let file = format!("crates/commit/{file}");
+            let file = format!("crates/base/commit/{file}");
             source.write(
                 &file,
                 &fs::read_to_string(repository().join(&file)).expect("the macro"),

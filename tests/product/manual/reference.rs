@@ -27,7 +27,7 @@ fn cli_reference_is_current() {
 
 #[test]
 fn configuration_reference_is_current() {
-    let files = files_below("crates/config/src", ".rs");
+    let files = files_below("crates/base/config/src", ".rs");
     let source: String = files.iter().map(|path| read(path)).collect();
     let defaults = toml::Table::try_from(Config::default()).expect("the defaults are valid TOML");
     let (sections, top_level): (Vec<_>, Vec<_>) = fields_of("Config", &source)

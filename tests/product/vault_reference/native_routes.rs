@@ -94,7 +94,7 @@ async fn put_at_both(real: &RealServer, root: &Vault, secret: &str) {
 
 #[test]
 fn every_native_route_about_secrets_is_compared() {
-    let router = fs::read_to_string(repository().join("crates/api-native/src/lib.rs")).expect("the router");
+    let router = fs::read_to_string(repository().join("crates/apis/api-native/src/lib.rs")).expect("the router");
     let is_about_secrets = |text: &&str| text.starts_with("store/") || text.starts_with("secrets/");
     let routes: BTreeSet<&str> = router.split('"').filter(is_about_secrets).collect();
     let compared = equivalences("a").into_iter().map(|(route, ..)| route);

@@ -33,9 +33,9 @@ pub mod raw;
 pub mod requests;
 pub mod scaleway;
 pub mod setec;
-#[path = "../../../crates/identity/src/jwt/signer.rs"]
+#[path = "../../../crates/services/identity/src/jwt/signer.rs"]
 pub mod signer;
-#[path = "../../../crates/identity/src/jwt/stand_in.rs"]
+#[path = "../../../crates/services/identity/src/jwt/stand_in.rs"]
 pub mod stand_in;
 pub mod tailscale;
 pub mod terminal;
