@@ -8,6 +8,6 @@ mod import;
 mod ldap;
 mod lockout;
 mod provider;
-#[path = "../product/vault_reference/server.rs"]
+#[path = "../product/apis/vault_reference/server.rs"]
 #[allow(dead_code)]
 mod real_vault;

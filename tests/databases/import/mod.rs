@@ -1,9 +1,9 @@
 //! `conclave import vault --all` from a real Vault's database and AWS mounts.
 
-#[path = "../../product/import_all/command.rs"]
+#[path = "../../product/commands/import_all/command.rs"]
 #[allow(dead_code)]
 mod command;
-#[path = "../../product/import_all/clients/server.rs"]
+#[path = "../../product/commands/import_all/clients/server.rs"]
 #[allow(dead_code)]
 mod server;
 

@@ -1,4 +1,4 @@
-// Cerbos, a policy decision point that speaks AuthZEN. tests/product/crud/decision_point.rs builds and asks it.
+// Cerbos, a policy decision point that speaks AuthZEN. tests/product/apis/crud/decision_point.rs builds and asks it.
 module conclave.invalid/interop/cerbos
 
 go 1.26

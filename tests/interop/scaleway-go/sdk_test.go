@@ -1,4 +1,4 @@
-// Scaleway's own, unmodified SDK for Go against a running Conclave cluster. Started by tests/product/scaleway, which gives the
+// Scaleway's own, unmodified SDK for Go against a running Conclave cluster. Started by tests/product/apis/scaleway, which gives the
 // node by the variables that `conclave dev env` prints.
 package interop
 
@@ -27,7 +27,7 @@ const (
 func client(t *testing.T, more ...scw.ClientOption) *secret.API {
 	t.Helper()
 	if !strings.HasPrefix(os.Getenv("SCW_API_URL"), "https://127.0.0.1:") {
-		t.Fatal("SCW_API_URL is no node of this machine: this test is started by tests/product/scaleway")
+		t.Fatal("SCW_API_URL is no node of this machine: this test is started by tests/product/apis/scaleway")
 	}
 	made, err := scw.NewClient(append([]scw.ClientOption{scw.WithEnv()}, more...)...)
 	check(t, err)

@@ -1,4 +1,4 @@
-"""Scaleway's SDK for Python, unmodified, against a running Conclave cluster. Started by tests/product/scaleway, which gives the
+"""Scaleway's SDK for Python, unmodified, against a running Conclave cluster. Started by tests/product/apis/scaleway, which gives the
 node by the variables that `conclave dev env` prints. It calls every method, and meets every error."""
 
 import json

@@ -1,6 +1,6 @@
 """Resolves URIs with an SDK of PyPI, unmodified: secrets-sdk, or the later empowernow-secrets-sdk, whose module has the same
 name. It reads a URI a line, as JSON, and answers a line for each: what each client of the SDK found, or its error where there is nothing.
-Started by tests/product/crud, which gives the node."""
+Started by tests/product/apis/crud, which gives the node."""
 
 import asyncio
 import json

@@ -1,5 +1,5 @@
 // The official, unmodified setec client against a running Conclave cluster. Started by
-// tests/product/interop_setec.rs, which gives the cluster by the variables that `conclave dev env` prints.
+// tests/product/apis/interop_setec.rs, which gives the cluster by the variables that `conclave dev env` prints.
 package interop
 
 import (
@@ -23,7 +23,7 @@ func client(t *testing.T) setec.Client {
 	t.Helper()
 	addresses := os.Getenv("CONCLAVE_ADDRESSES")
 	if addresses == "" {
-		t.Fatal("CONCLAVE_ADDRESSES is not set: this test is started by tests/product/interop_setec.rs")
+		t.Fatal("CONCLAVE_ADDRESSES is not set: this test is started by tests/product/apis/interop_setec.rs")
 	}
 	ca, err := os.ReadFile(os.Getenv("CONCLAVE_CA"))
 	check(t, err)

@@ -1,4 +1,4 @@
-// setec's own server, unmodified, for `conclave import setec`. Started by tests/product/import_setec.rs, which fills it over its
+// setec's own server, unmodified, for `conclave import setec`. Started by tests/product/commands/import_setec.rs, which fills it over its
 // API. What would be a tailnet's WhoIs knows one caller, whose rights are an argument.
 package main
 

@@ -1,4 +1,4 @@
-// Tailscale's own, unmodified client for Go against a running Conclave cluster. Started by tests/product/tailscale, which gives the
+// Tailscale's own, unmodified client for Go against a running Conclave cluster. Started by tests/product/apis/tailscale, which gives the
 // node and a key.
 package interop
 
@@ -32,7 +32,7 @@ func node(t *testing.T) *url.URL {
 	t.Helper()
 	address := os.Getenv("CONCLAVE_INTEROP_URL")
 	if !strings.HasPrefix(address, "https://127.0.0.1:") {
-		t.Fatal("CONCLAVE_INTEROP_URL is no node of this machine: this test is started by tests/product/tailscale")
+		t.Fatal("CONCLAVE_INTEROP_URL is no node of this machine: this test is started by tests/product/apis/tailscale")
 	}
 	base, err := url.Parse(address)
 	check(t, err)

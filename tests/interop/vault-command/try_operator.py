@@ -1,4 +1,4 @@
-"""The command `vault` as operators use it, from a cluster's first moment on. Started by tests/product/vault with nodes that shares open
+"""The command `vault` as operators use it, from a cluster's first moment on. Started by tests/product/apis/vault with nodes that shares open
 and that nobody initialised:
 
     try_operator.py VAULT NODE...      the program, and each node's address

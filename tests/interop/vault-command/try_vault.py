@@ -1,4 +1,4 @@
-"""The command `vault` and its Agent, as applications and whoever gives them secrets use them. Started by tests/product/vault, which gives
+"""The command `vault` and its Agent, as applications and whoever gives them secrets use them. Started by tests/product/apis/vault, which gives
 a node by the variables that `conclave dev env` prints, and the program as the first argument."""
 
 import os

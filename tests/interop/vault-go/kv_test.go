@@ -1,4 +1,4 @@
-// OpenBao's own, unmodified client for Go against a running Conclave cluster. Started by tests/product/vault, which gives the
+// OpenBao's own, unmodified client for Go against a running Conclave cluster. Started by tests/product/apis/vault, which gives the
 // node by the variables that `conclave dev env` prints.
 package interop
 
@@ -20,7 +20,7 @@ import (
 func client(t *testing.T) *api.Client {
 	t.Helper()
 	if os.Getenv("VAULT_ADDR") == "" {
-		t.Fatal("VAULT_ADDR is not set: this test is started by tests/product/vault")
+		t.Fatal("VAULT_ADDR is not set: this test is started by tests/product/apis/vault")
 	}
 	// It reads VAULT_ADDR, VAULT_CACERT and VAULT_TOKEN by itself.
 	client, err := api.NewClient(api.DefaultConfig())

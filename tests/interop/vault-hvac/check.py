@@ -1,4 +1,4 @@
-"""hvac, unmodified, against a running Conclave cluster. Started by tests/product/vault, which gives the node by the variables
+"""hvac, unmodified, against a running Conclave cluster. Started by tests/product/apis/vault, which gives the node by the variables
 that `conclave dev env` prints."""
 
 import os

@@ -1,6 +1,6 @@
 """A plugin of pytest that runs hvac's own integration tests, unmodified, against a running Conclave cluster.
 
-tests/product/vault gives the node by the variables that `conclave dev env` prints; scripts/install-hvac-tests installs the
+tests/product/apis/vault gives the node by the variables that `conclave dev env` prints; scripts/install-hvac-tests installs the
 tests. Each class would start a server of its own: here all of them share the cluster. What is left out says why."""
 
 import base64

@@ -1,4 +1,4 @@
-// node-vault, unmodified, against a running Conclave cluster. Started by tests/product/vault, which gives the node by the
+// node-vault, unmodified, against a running Conclave cluster. Started by tests/product/apis/vault, which gives the node by the
 // variables that `conclave dev env` prints.
 
 import assert from "node:assert/strict";

@@ -2,7 +2,7 @@
 
 // The import's tests include it too, and its items are private to the including module.
 #[allow(dead_code, clippy::duplicate_mod)]
-#[path = "../../product/import_all/clients/server.rs"]
+#[path = "../../product/commands/import_all/clients/server.rs"]
 mod server;
 
 use super::{

@@ -1,13 +1,13 @@
 //! `conclave import vault --all` with logins and identity tokens, and the comparison with a real Vault.
 
-#[path = "../../product/import_all/command.rs"]
+#[path = "../../product/commands/import_all/command.rs"]
 #[allow(dead_code)]
 mod command;
 mod everything;
 mod later_runs;
 mod namespaces;
 mod reference;
-#[path = "../../product/import_all/clients/server.rs"]
+#[path = "../../product/commands/import_all/clients/server.rs"]
 #[allow(dead_code)]
 mod server;
 mod sessions;

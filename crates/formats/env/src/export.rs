@@ -1,6 +1,6 @@
 //! Writes variables in a format that other programs read.
 //!
-//! A format's readers get every value byte for byte, or nothing is written. `tests/product/env_files` checks this
+//! A format's readers get every value byte for byte, or nothing is written. `tests/product/formats/env_files` checks this
 //! against the real readers.
 
 use crate::{EnvError, names::Variable};

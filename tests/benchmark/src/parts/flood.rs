@@ -1,7 +1,7 @@
 //! The latency of an authenticated get while unauthenticated clients flood one route of the leader, relative to its
 //! latency on the idle cluster.
 
-#[path = "../../../product/resource_limits/unauthenticated_routes.rs"]
+#[path = "../../../product/apis/resource_limits/unauthenticated_routes.rs"]
 mod unauthenticated_routes;
 
 use crate::{

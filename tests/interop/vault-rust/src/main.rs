@@ -1,4 +1,4 @@
-//! vaultrs, unmodified, against a running Conclave cluster. Started by tests/product/vault, which gives the node by the
+//! vaultrs, unmodified, against a running Conclave cluster. Started by tests/product/apis/vault, which gives the node by the
 //! variables that `conclave dev env` prints.
 
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
-//! Sends the same requests to a real Vault and to Conclave. tests/product/vault_reference/requests.txt describes the scripts.
+//! Sends the same requests to a real Vault and to Conclave. tests/product/apis/vault_reference/requests.txt describes the scripts.
 //!
 //! Every script names a server on loopback before its first login, so that neither side uses a default address.
 
-#[path = "../../../product/vault_reference/differential.rs"]
+#[path = "../../../product/apis/vault_reference/differential.rs"]
 #[allow(dead_code)]
 mod differential;
 

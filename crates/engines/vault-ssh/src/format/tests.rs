@@ -1,4 +1,4 @@
-//! Tests of the formats against themselves. `tests/product/ssh` checks them with OpenSSH.
+//! Tests of the formats against themselves. `tests/product/engines/ssh` checks them with OpenSSH.
 
 use super::{
     RsaSignature, SshPublicKey,

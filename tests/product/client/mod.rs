@@ -1,0 +1,3 @@
+//! The Rust client.
+
+pub(crate) mod client_failover;

@@ -1,0 +1,45 @@
+//! What an operator is told about the age of the data before deciding on a recovery.
+
+use super::{assert_contains, expect_exit, json_of, text, wait_for};
+use crate::services::seal_slots::wait_until_sealed;
+use conclave_testkit::TestCluster;
+use std::fs;
+
+#[tokio::test]
+async fn a_sealed_node_does_not_claim_that_there_is_no_backup() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let builder = TestCluster::builder()
+        .nodes(1)
+        .setting("backup.to", text(directory.path()));
+    let mut cluster = builder.start().await;
+    wait_for(&cluster, 0, "there is a backup", |status| {
+        status.last_success.clone()
+    })
+    .await;
+    cluster.stop(0).await;
+    fs::remove_file(cluster.layout().seal_key()).expect("the key is deleted");
+    cluster.spawn(0);
+    wait_until_sealed(&cluster, 0, "").await;
+    let status = String::from_utf8_lossy(&cluster.run(&["status"]).stdout).into_owned();
+    assert_contains(&status, "the last verified backup is unknown");
+    let status = cluster.client().backup_status().await.expect("a status");
+    assert!(status.last_success_unknown);
+}
+
+#[tokio::test]
+async fn cluster_recover_shows_the_time_of_the_data_before_it_asks() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    cluster.kill(0).await;
+    let recover = ["cluster", "recover", "--config", text(&cluster.node(0).config)];
+    let output = expect_exit(&cluster, &recover, 2);
+    let recovered = &json_of(&cluster, &[&recover[..], &["--yes"]].concat())[0];
+    let time_ms = recovered["time_ms"]
+        .as_i64()
+        .unwrap_or_else(|| panic!("{recovered}"));
+    let time = jiff::Timestamp::from_millisecond(time_ms).expect("a time");
+    let (before, _) = output.split_once("add --yes").expect("a question");
+    assert_contains(
+        before,
+        &format!("newest data is of {}", time.strftime("%Y-%m-%dT%H:%M:%S")),
+    );
+}
