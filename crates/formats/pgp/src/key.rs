@@ -232,7 +232,7 @@ fn has_expired(key: &impl KeyDetails, signature: &Signature, now: Timestamp) -> 
     validity_periods.into_iter().any(|(from, lifetime)| {
         let (from, lifetime_s) = (
             from.map_or(0, Timestamp::as_secs),
-            lifetime.map_or(0, |lifetime| lifetime.as_secs()),
+            lifetime.and_then(|lifetime| lifetime.as_secs()).unwrap_or(0),
         );
         lifetime_s > 0 && u64::from(from) + u64::from(lifetime_s) <= u64::from(now.as_secs())
     })
