@@ -1,5 +1,6 @@
 //! The source of a node's configuration.
 
+use conclave_cli_portable::version::is_optimized;
 use conclave_config::{Override, load};
 use conclave_config_check::{check_strictly, is_seal_key_beside_data};
 use conclave_proto::doctor::NodeChecklist;
@@ -15,7 +16,7 @@ pub struct ConfigSource {
 }
 
 impl ConfigSource {
-    /// The part of the production checklist that follows from the configuration as it is now.
+    /// The part of the production checklist that follows from the build, and from the configuration as it is now.
     pub(super) fn checklist(&self) -> NodeChecklist {
         let findings = check_strictly(&self.path, &self.overrides);
         let config = load(&self.path, &self.overrides).ok();
@@ -26,6 +27,7 @@ impl ConfigSource {
             None => vec![format!("{} cannot be loaded", self.path.display())],
         };
         checklist.seal_key_beside_data = config.as_ref().map(is_seal_key_beside_data);
+        checklist.optimized = Some(is_optimized());
         checklist
     }
 }

@@ -41,6 +41,7 @@ pub use runtime_file::RuntimeFile;
 use crate::{allocator, backends::BACKENDS};
 use assembly::{Components, Foundation};
 use conclave_api::MetricsRenderer;
+use conclave_cli_portable::version::{UNOPTIMIZED_ADVICE, is_optimized};
 use conclave_cluster::{
     command::AuditRetention,
     node::{Cluster, ClusterOptions, RejoinPolicy, StartError},
@@ -131,6 +132,9 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
     );
     for warning in hardening::harden().into_iter().chain(allocator::build_warning()) {
         tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
+    if !is_optimized() {
+        tracing::warn!(target: LOG_TARGET, "This is an unoptimized build. {UNOPTIMIZED_ADVICE}");
     }
     open_files::ensure_limit(&config).map_err(RunError::Start)?;
     let mut signals = Signals::register().map_err(|error| RunError::Start(error.to_string()))?;

@@ -25,9 +25,17 @@ fn both_binaries_print_their_commit_and_keep_the_released_output() {
             (None, None) if !repository().join(".git").exists() => "unknown".to_owned(),
             _ => panic!("a build in a checkout knows its commit: {json}"),
         };
+        let is_optimized = json["optimized"].as_bool().expect("a Boolean");
+        // Cargo's directory tells the profile. An installed binary can have either.
+        for (directory, expected) in [("debug", false), ("release", true), ("distribution", true)] {
+            if program.with_file_name("").ends_with(directory) {
+                assert_eq!(is_optimized, expected);
+            }
+        }
+        let suffix = if is_optimized { "" } else { ", unoptimized build" };
         assert_eq!(
             run(&["version"]),
-            format!("conclave {VERSION} (commit {commit})\n")
+            format!("conclave {VERSION} (commit {commit}){suffix}\n")
         );
     }
 }

@@ -17,6 +17,8 @@ pub struct NodeChecklist {
     /// How many root tokens from `seal init`, `vault root-token` or `generate-root` are valid, counted up to 100. `None` if this
     /// node is sealed or has no quorum.
     pub root_tokens: Option<u32>,
+    /// Whether the node's binary is an optimized build. `None` before release 0.5.
+    pub optimized: Option<bool>,
 }
 
 /// The response of `POST backup/test`.

@@ -6,6 +6,9 @@ use std::sync::OnceLock;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SHORT_HASH_DIGITS: usize = 12;
+/// What to do about an unoptimized build.
+pub const UNOPTIMIZED_ADVICE: &str =
+    "It serves fewer requests. For production, build with `make package` or `make distribution`.";
 
 /// A commit's hash, and whether the source differed from that commit.
 type Commit = (&'static str, bool);
@@ -15,7 +18,8 @@ static COMMIT: OnceLock<Commit> = OnceLock::new();
 /// Print the version and the commit
 ///
 /// The commit is followed by "modified" if the binary was built with uncommitted changes. It is "unknown" if the
-/// build had neither a Git checkout nor CONCLAVE_BUILD_COMMIT. `conclave --version` prints only the version.
+/// build had neither a Git checkout nor CONCLAVE_BUILD_COMMIT. The line ends in "unoptimized build" if the binary is
+/// for development. `conclave --version` prints only the version.
 #[derive(Args, Debug)]
 pub struct Version {}
 
@@ -23,10 +27,13 @@ impl Version {
     pub fn run(self, format: Format) -> Result<(), CliError> {
         let commit = COMMIT.get().copied();
         let (hash, is_modified) = commit.unzip();
-        let json = serde_json::json!({"version": VERSION, "commit": hash, "modified": is_modified});
+        let json = serde_json::json!({
+            "version": VERSION, "commit": hash, "modified": is_modified, "optimized": is_optimized(),
+        });
+        let suffix = if is_optimized() { "" } else { ", unoptimized build" };
         // One line, so that its second word is all that a script gets from `cut` or `awk`.
         format.print(&json, || {
-            format!("conclave {VERSION} (commit {})", describe(commit))
+            format!("conclave {VERSION} (commit {}){suffix}", describe(commit))
         })
     }
 }
@@ -36,6 +43,11 @@ pub fn set_commit(commit: Option<Commit>) {
     if let Some(commit) = commit {
         COMMIT.get_or_init(|| commit);
     }
+}
+
+/// Whether this binary was compiled with full optimization, for speed or for size.
+pub fn is_optimized() -> bool {
+    !matches!(env!("CONCLAVE_OPT_LEVEL"), "0" | "1")
 }
 
 fn describe(commit: Option<Commit>) -> String {

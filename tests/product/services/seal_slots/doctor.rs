@@ -263,6 +263,19 @@ async fn a_default_installation_works_but_fails_the_checklist() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_log_and_the_checklist_name_an_unoptimized_build() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let is_unoptimized = run(&cluster, &["version"]).1.contains("unoptimized build");
+    let log = conclave_testkit::requests::log(&cluster, 0);
+    assert_eq!(log.contains("This is an unoptimized build"), is_unoptimized);
+    let expected = match is_unoptimized {
+        true => "warn  checklist   build: node-1 runs an unoptimized build",
+        false => "ok    checklist   build: node-1 runs an optimized build",
+    };
+    expect(&cluster, &["doctor", "--production"], 6, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_complete_checklist_passes_until_an_item_is_broken() {
     let (mut cluster, key) = start_with_backups(TestCluster::builder().production());
     let (keys, token) = initialize(&cluster).await;

@@ -5,6 +5,7 @@ use super::{
     operator::storage_advice,
     report::{Check, Finding, Report},
 };
+use crate::version::UNOPTIMIZED_ADVICE;
 use conclave_client::ClientError;
 use conclave_proto::{
     doctor::NodeChecklist,
@@ -104,8 +105,28 @@ pub(super) async fn check(facts: &ClusterFacts, is_strict: bool, report: &mut Re
         );
         return report.add(Finding::skip(Check::Checklist, &message));
     }
+    for (node, response) in &responses {
+        let is_optimized = response.as_ref().ok().and_then(|checklist| checklist.optimized);
+        report.add(build_finding(&node.status.node_name, is_optimized).about("build"));
+    }
     for (item, message) in MANUAL_ITEMS {
         report.add(Finding::manual(Check::Checklist, message).about(item));
+    }
+}
+
+/// Never a failure: an unoptimized node is only slower, and scripts rely on the exit code.
+fn build_finding(name: &str, is_optimized: Option<bool>) -> Finding {
+    match is_optimized {
+        Some(true) => Finding::ok(Check::Checklist, format!("{name} runs an optimized build")),
+        Some(false) => Finding::warn(
+            Check::Checklist,
+            format!("{name} runs an unoptimized build"),
+            UNOPTIMIZED_ADVICE,
+        ),
+        None => Finding::skip(
+            Check::Checklist,
+            &format!("unknown: {name} did not report whether its build is optimized"),
+        ),
     }
 }
 
