@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-program=$(realpath "${1:-${CARGO_TARGET_DIR:-target}/release/conclave}")
+program=$(realpath "${1:-${CARGO_TARGET_DIR:-target}/debug/conclave}")
 # This release's chart uses the RollingUpdate strategy.
 released=96c3294
 folder=$(mktemp -d)

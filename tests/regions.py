@@ -51,7 +51,7 @@ Result = TypeVar("Result")
 
 def main() -> None:
     target = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
-    binary = Path(sys.argv[1] if len(sys.argv) > 1 else target / "release/conclave").resolve()
+    binary = Path(sys.argv[1] if len(sys.argv) > 1 else target / "debug/conclave").resolve()
     moto = run(REPOSITORY / "scripts/install-moto").strip()
     # A proxy or an AWS setting of this host must not reach the programs.
     path = f"{binary.parent}:{os.environ['PATH']}"

@@ -60,20 +60,20 @@ fn the_manual_can_be_packaged() {
     assert!(directory.path().join("upgrade.md").is_file());
 }
 
-/// A profile inherits the unoptimized crates, so a missing line would ship one.
 #[test]
 fn the_distribution_profile_optimizes_every_crate() {
-    let config = read(".cargo/config.toml");
-    let crates_at = |level: &str| -> Vec<&str> {
-        let suffix = format!(".opt-level = {level}");
-        config
-            .lines()
-            .filter_map(|line| line.strip_suffix(&suffix))
-            .collect()
-    };
-    let (mut unoptimized, optimized) = (crates_at("0"), crates_at("3"));
-    unoptimized.retain(|name| !optimized.contains(name) && !name.ends_with("-tests"));
-    assert!(!optimized.is_empty() && unoptimized.is_empty(), "{unoptimized:?}");
+    assert!(!read(".cargo/config.toml").contains("[profile"));
+    let manifest = read("Cargo.toml");
+    assert!(manifest.contains("[profile.distribution]\ninherits = \"release\"\n"));
+    let tables = manifest
+        .split("\n[")
+        .filter(|table| !table.starts_with("profile.dev"));
+    for table in tables {
+        assert!(
+            !table.contains("opt-level = 0") && !table.contains("opt-level = 1"),
+            "{table}"
+        );
+    }
 }
 
 /// The versions in the names of packages, archives and images.

@@ -13,7 +13,7 @@ import { expect } from "@playwright/test";
 import { Balancer } from "./balancer";
 
 export const REPOSITORY = resolve(import.meta.dirname, "../../..");
-export const PROGRAM = resolve(REPOSITORY, process.env.CONCLAVE_TESTED_PROGRAM ?? "target/release/conclave");
+export const PROGRAM = resolve(REPOSITORY, process.env.CONCLAVE_TESTED_PROGRAM ?? "target/debug/conclave");
 
 // biome-ignore lint/suspicious/noExplicitAny: tests assert the shape of responses, instead of declaring it.
 export type Json = any;

@@ -43,7 +43,7 @@ pub fn build_cache() -> PathBuf {
     cache
 }
 
-/// `target/release` for the test program `target/release/deps/NAME`.
+/// `target/debug` for the test program `target/debug/deps/NAME`.
 fn profile_directory() -> PathBuf {
     let program = env::current_exe().expect("the path of the test program");
     let directory = program.ancestors().nth(2);
