@@ -5,19 +5,33 @@ ARG PROGRAM=compiled
 
 # Base images are referenced by tag, because Debian rebuilds a tag with security fixes, which a digest would exclude.
 # docs/reference/installation.md shows how to pin one.
-FROM rust:1.95-slim-bookworm AS compiled
+FROM rust:1.95-slim-bookworm AS toolchain
 RUN apt-get update && apt-get install -y --no-install-recommends g++ libclang-dev nodejs npm
 WORKDIR /source
+
+# The workspace with empty crates. It changes only with a manifest, so the dependencies' layer survives other edits.
+FROM toolchain AS manifests
+COPY . .
+RUN mkdir /manifests && find . \( -name 'Cargo.*' -o -path './.cargo/*' -o -name lib.rs -o -name main.rs \) \
+      -exec cp --parents --target-directory /manifests {} + \
+    && find /manifests -name lib.rs -exec truncate --size 0 {} + \
+    && find /manifests -name main.rs -exec sed --in-place --null-data 's/.*/fn main() {}/' {} +
+
+FROM toolchain AS compiled
+COPY --from=manifests /manifests .
+RUN cargo build --locked --release --bin conclave
 COPY . .
 # The context has no Git repository. `conclave version` prints this commit, or else "unknown".
 ARG CONCLAVE_BUILD_COMMIT
-RUN CONCLAVE_REQUIRE_CONSOLE=1 cargo build --locked --profile distribution --bin conclave \
-    && cp target/distribution/conclave /conclave && scripts/write-licences /licences
+# Copied files keep their times, so without `touch` Cargo would keep the empty crates.
+RUN find . -path ./target -prune -o -name '*.rs' -exec touch {} + \
+    && CONCLAVE_REQUIRE_CONSOLE=1 cargo build --locked --release --bin conclave \
+    && cp target/release/conclave /conclave && scripts/write-licences /licences
 
 FROM ${PROGRAM} AS program
 
 FROM debian:12-slim
-LABEL org.opencontainers.image.title="conclave" org.opencontainers.image.version="0.4.0"
+LABEL org.opencontainers.image.title="conclave" org.opencontainers.image.version="0.5.0"
 # CA roots, for identity providers with public certificates. A base image that has them needs no network here.
 RUN dpkg --status ca-certificates >/dev/null 2>&1 || { apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }

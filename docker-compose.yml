@@ -1,18 +1,16 @@
 # Three nodes and Prometheus on one host. See docs/install-compose.md. Tested by tests/compose.sh.
 x-conclave: &conclave
   image: conclave
-  build:
-    context: .
-    # The commit that `conclave version` prints.
-    args:
-      CONCLAVE_BUILD_COMMIT: ${CONCLAVE_BUILD_COMMIT:-}
+  # The service `keys` builds it. An image of that name in a registry is not ours.
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
 x-node: &node
   <<: *conclave
-  restart: unless-stopped
+  # With `unless-stopped`, the engine takes `kill -s HUP` for a stop, and the node does not return after a reboot.
+  restart: always
   # Must exceed limits.shutdown_grace_ms.
   stop_grace_period: 30s
   ulimits:
@@ -27,6 +25,12 @@ services:
   # Creates the certificates and the seal key, then exits.
   keys:
     <<: *conclave
+    # Only one service builds, because concurrent builds of one tag can fail.
+    build:
+      context: .
+      # The commit that `conclave version` prints.
+      args:
+        CONCLAVE_BUILD_COMMIT: ${CONCLAVE_BUILD_COMMIT:-}
     entrypoint: [/make-keys, /keys, "10001"]
     user: "0:0"
     cap_add: [CHOWN, FOWNER]

@@ -52,6 +52,11 @@ main() {
   docker-compose kill -s HUP node-1 node-2 node-3
   eventually tells 'sum(conclave_reloads_total - conclave_reload_errors_total)' 3
 
+  step "the nodes return when the engine restarts, as after a reboot"
+  stop_engine
+  start_engine
+  eventually healthy_nodes 3
+
   step "a client outside the containers reads the secret"
   mkdir "$folder/client"
   docker-compose run --rm -T --entrypoint tar client -C /etc/conclave/keys -c . | tar -x -C "$folder/client"
