@@ -40,7 +40,7 @@ async fn a_rehearsed_restore_changes_nothing_until_it_is_resumed() {
         return;
     };
     fixture.postgres.create_user("app", "first-password").await;
-    let static_role = json!({"db_name": "pg", "username": "app", "rotation_period": 5});
+    let static_role = json!({"db_name": "pg", "username": "app", "rotation_period": 600});
     fixture.write("database/static-roles/app", static_role).await;
     let earlier_user = fixture.issue("reader").await;
     let backup = fixture.cluster.path().join("backup");
@@ -79,11 +79,8 @@ async fn a_rehearsed_restore_changes_nothing_until_it_is_resumed() {
             "{output}"
         );
     }
-    eventually("the rotation is due", TIMEOUT, async || {
-        let ttl = fixture.read("database/static-creds/app").await["ttl"].take();
-        (ttl == 0).then_some(()).ok_or(format!("its TTL is {ttl}"))
-    })
-    .await;
+    fixture.cluster.advance_clock_s(600).await;
+    assert_eq!(fixture.read("database/static-creds/app").await["ttl"], 0);
     assert_accounts_stay(&fixture, &original_accounts).await;
 
     // The work was due all along: it happens as soon as the pause ends.

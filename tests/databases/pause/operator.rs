@@ -51,22 +51,24 @@ async fn a_pause_needs_operate_is_audited_and_applies_to_every_node() {
 
 #[tokio::test]
 async fn status_and_doctor_name_a_failing_rotation() {
-    let Some(fixture) = Fixture::start().await else {
+    let Some(mut fixture) = Fixture::start().await else {
         return;
     };
-    let doctor = || String::from_utf8(fixture.cluster.run(&["doctor"]).stdout).expect("UTF-8");
+    let doctor =
+        |fixture: &Fixture| String::from_utf8(fixture.cluster.run(&["doctor"]).stdout).expect("UTF-8");
     fixture.postgres.create_user("app", "first-password").await;
-    let static_role = json!({"db_name": "pg", "username": "app", "rotation_period": 5});
+    let static_role = json!({"db_name": "pg", "username": "app", "rotation_period": 600});
     fixture.write("database/static-roles/app", static_role).await;
-    assert!(doctor().contains("no clean-up or rotation is overdue"));
+    assert!(doctor(&fixture).contains("no clean-up or rotation is overdue"));
     fixture.postgres.run("DROP OWNED BY app; DROP ROLE app").await;
+    fixture.cluster.advance_clock_s(600).await;
     let name = "static-roles/app in database/";
     eventually("the scheduled rotation fails", TIMEOUT, async || {
         let output = fixture.cluster.succeed(&["status"]);
         output.contains(name).then_some(()).ok_or(output)
     })
     .await;
-    assert!(doctor().contains(name));
+    assert!(doctor(&fixture).contains(name));
 }
 
 #[tokio::test]

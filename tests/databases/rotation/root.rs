@@ -136,20 +136,20 @@ async fn root_rotation_survives_a_crash_and_a_restore_of_either_side() {
 
 #[tokio::test]
 async fn root_rotation_follows_its_period_unless_it_is_disabled_or_held() {
-    let Some(fixture) = Fixture::start().await else {
+    let Some(mut fixture) = Fixture::start().await else {
         return;
     };
     let settings = [
         (
             "disabled",
-            json!({"rotation_period": 5, "disable_automated_rotation": true}),
+            json!({"rotation_period": 600, "disable_automated_rotation": true}),
         ),
-        ("held", json!({"rotation_period": 5, "hold_rotation": true})),
+        ("held", json!({"rotation_period": 600, "hold_rotation": true})),
         (
             "yearly",
             json!({"rotation_schedule": "0 0 1 1 *", "rotation_window": "1h"}),
         ),
-        ("periodic", json!({"rotation_period": 5})),
+        ("periodic", json!({"rotation_period": 600})),
     ];
     for (name, fields) in settings {
         fixture.postgres.create_user(name, ADMIN_PASSWORD).await;
@@ -167,6 +167,7 @@ async fn root_rotation_follows_its_period_unless_it_is_disabled_or_held() {
         400,
         "is held",
     );
+    fixture.cluster.advance_clock_s(600).await;
     let is_rotated = async |name| !fixture.postgres.accepts(name, ADMIN_PASSWORD).await;
     let wait_until_rotated = async |name| {
         eventually("it is rotated", TIMEOUT, async || {

@@ -11,7 +11,7 @@ use serde_json::json;
 
 #[tokio::test]
 async fn a_public_key_is_published_before_it_signs_and_until_its_ttl_ends() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let oidc = Oidc::new(&root, "");
     let user = oidc.log_in().await;
@@ -54,15 +54,10 @@ async fn a_public_key_is_published_before_it_signs_and_until_its_ttl_ends() {
     assert!(oidc.fault(&second).await.contains("signature"));
     assert!(!oidc.published().await.contains(&key_id(&second)));
     let third = oidc.token(&user, "r").await;
-    oidc.write("key/r/rotate", json!({"verification_ttl": "1s"}))
+    oidc.write("key/r/rotate", json!({"verification_ttl": "1m"}))
         .await;
-    eventually("the public key expires", TIMEOUT, async || {
-        let published = oidc.published().await;
-        (!published.contains(&key_id(&third)))
-            .then_some(())
-            .ok_or(format!("{published:?}"))
-    })
-    .await;
+    cluster.advance_clock_s(60).await;
+    assert!(!oidc.published().await.contains(&key_id(&third)));
     assert_eq!(oidc.fault(&first).await, "");
 
     // A later key with the same name does not bring tokens back.

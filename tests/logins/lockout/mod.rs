@@ -2,7 +2,7 @@
 
 use crate::ldap::server::{Directory, password_of};
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     setec::{TestResponse, send},
     vault::Vault,
 };
@@ -150,7 +150,7 @@ async fn lockout_settings_merge_and_read_back_as_in_vault() {
 
 #[tokio::test]
 async fn each_lockout_setting_takes_effect() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
     let root = &Vault::root(&cluster);
     enable(
         root,
@@ -180,20 +180,14 @@ async fn each_lockout_setting_takes_effect() {
     assert_eq!(log_in(PASSWORD).await, 403);
 
     // The count outlasts a short lockout, so one more failure locks the user again.
-    let wait_until_unlocked = async || {
-        tune(root, "userpass", json!({"lockout_duration": 1}))
+    let mut end_lockout = async || {
+        tune(root, "userpass", json!({"lockout_duration": 60}))
             .await
             .expect(204);
-        eventually("the lockout ends", TIMEOUT, async || {
-            locked_users(root)
-                .await
-                .is_null()
-                .then_some(())
-                .ok_or_else(|| "it is locked".to_owned())
-        })
-        .await;
+        cluster.advance_clock_s(60).await;
+        assert_eq!(locked_users(root).await, Value::Null);
     };
-    wait_until_unlocked().await;
+    end_lockout().await;
     assert_eq!(log_in("c").await, 400);
     tune(root, "userpass", json!({"lockout_duration": "24h"}))
         .await
@@ -201,8 +195,8 @@ async fn each_lockout_setting_takes_effect() {
     assert_eq!(log_in(PASSWORD).await, 403);
 
     // Once the count has expired too, it does not.
-    wait_until_unlocked().await;
-    tune(root, "userpass", json!({"lockout_counter_reset_duration": 1}))
+    end_lockout().await;
+    tune(root, "userpass", json!({"lockout_counter_reset_duration": 60}))
         .await
         .expect(204);
     assert_eq!(log_in("d").await, 400);

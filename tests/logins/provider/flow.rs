@@ -6,7 +6,7 @@ use super::fixture::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     requests::{audit, metric},
     setec::send,
     vault::Vault,
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_code_flow_signs_users_in_and_rejects_wrong_requests() {
-    let (cluster, root) = one_node().await;
+    let (mut cluster, root) = one_node().await;
     let user = User::new(&root, "", "ada").await;
     let application = Application::register(
         &root,
@@ -30,7 +30,6 @@ async fn the_code_flow_signs_users_in_and_rejects_wrong_requests() {
     wrong_token_requests_get_no_tokens(&root, &application, &user).await;
     pkce_binds_a_code_to_its_verifier(&root, &application, &user).await;
     credentials_work_only_where_they_belong(&root, &application, &user).await;
-    max_age_needs_a_recent_login(&root, &application, &user).await;
     let lines = audit_lines(&cluster).await;
     for line in [
         "login denied: token request of oidc client wiki",
@@ -39,6 +38,8 @@ async fn the_code_flow_signs_users_in_and_rejects_wrong_requests() {
         assert!(lines.iter().any(|other| other == line), "{line}: {lines:#?}");
     }
     assert!(metric(&cluster, 0, "conclave_oidc_provider_requests_total").await > 20.0);
+    // Last, because its restart resets the metrics.
+    max_age_needs_a_recent_login(&mut cluster, &root, &application, &user).await;
 }
 
 async fn a_sign_in_has_verifiable_claims_and_is_audited(
@@ -376,23 +377,18 @@ async fn credentials_work_only_where_they_belong(root: &Vault, application: &App
         .expect(200);
 }
 
-async fn max_age_needs_a_recent_login(root: &Vault, application: &Application, user: &User) {
-    let brief = Application::register(root, "", "brief", json!({"access_token_ttl": "1s"})).await;
+async fn max_age_needs_a_recent_login(
+    cluster: &mut TestCluster,
+    root: &Vault,
+    application: &Application,
+    user: &User,
+) {
+    let brief = Application::register(root, "", "brief", json!({"access_token_ttl": "1m"})).await;
     let tokens = brief.sign_in(user, json!({})).await;
-    eventually(
-        "the access token expires, and the login is too old",
-        TIMEOUT,
-        async || {
-            let response = application
-                .authorize(&user.vault, json!({"max_age": 1}))
-                .await
-                .json();
-            let status = brief.userinfo(&tokens).await.status;
-            let is_done = response["error"] == "max_age_violation" && status == 401;
-            is_done.then_some(()).ok_or(format!("{response} {status}"))
-        },
-    )
-    .await;
+    cluster.advance_clock_s(120).await;
+    let response = application.authorize(&user.vault, json!({"max_age": 60})).await;
+    assert_eq!(response.json()["error"], "max_age_violation");
+    brief.userinfo(&tokens).await.expect(401);
     application.code(user, json!({"max_age": "3600"})).await;
 
     // A child token is new, but is no login.

@@ -190,16 +190,17 @@ async fn overdue_and_expiring_secrets_of_all_mounts_are_reported_and_counted() {
 #[tokio::test]
 async fn a_rotation_that_no_version_proves_is_counted_but_not_as_overdue() {
     let builder = TestCluster::builder().nodes(1);
-    let cluster = builder.setting("usage.write_every_ms", "200").start().await;
+    let mut cluster = builder.setting("usage.write_every_ms", "200").start().await;
     let vault = Vault::root(&cluster);
-    let metadata = json!({"max_versions": 1, "custom_metadata": {"rotate_every": "3s"}});
+    let metadata = json!({"max_versions": 1, "custom_metadata": {"rotate_every": "1h"}});
     vault.post("secret/metadata/db", metadata).await.expect(204);
+    // The secret ages, while its only version is new.
+    vault.put("db", json!({"key": "value"})).await;
+    cluster.advance_clock_s(3_600).await;
+    vault.put("db", json!({"key": "value"})).await;
 
     let url = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
     eventually("the gauge counts the secret", TIMEOUT, async || {
-        // The secret ages, while its only version stays new.
-        let data = json!({"data": {"key": "value"}});
-        vault.post("secret/data/db", data).await.expect(200);
         let metrics = send(cluster.http(None).get(&url)).await.text();
         let expected = [
             "conclave_secrets_rotation_unknown 1",

@@ -16,6 +16,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod clock;
 pub mod databases;
 pub mod disk_search;
 pub mod go;
@@ -73,6 +74,7 @@ pub struct TestCluster {
     nodes: Vec<TestNode>,
     layout: Layout,
     network: Option<Network>,
+    clock_advance_s: u32,
     _ports: Ports,
     folder: Option<ClusterDirectory>,
     directory: Option<tempfile::TempDir>,
@@ -233,6 +235,7 @@ impl Builder {
             nodes,
             layout,
             network,
+            clock_advance_s: 0,
             _ports: ports,
             folder: Some(folder),
             directory: Some(directory),

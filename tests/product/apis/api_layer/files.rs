@@ -269,6 +269,7 @@ async fn transient_startup_errors_do_not_prevent_a_restart() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()
+        .with_faults()
         .start_only(&[])
         .launch();
     let folder = config_directory(&cluster);
@@ -295,23 +296,17 @@ async fn transient_startup_errors_do_not_prevent_a_restart() {
     fs::write(&cluster.node(0).config, config).expect("written");
 
     // A host whose clock is behind sees its certificate as not yet valid.
-    let soon = SystemTime::now() + Duration::from_secs(5);
+    let soon = SystemTime::now() + Duration::from_secs(600);
     write_node_certificate(&cluster, soon);
     let code = ends(&mut cluster).await;
     assert!(!prevents_restart(code), "{code:?}");
     assert!(requests::log(&cluster, 0).contains("not valid yet"));
+    cluster.set_clock_offset_ms(0, 600_000);
     cluster.spawn(0);
     eventually(
         "the node starts once its certificate is valid",
         TIMEOUT,
-        async || {
-            // Restart the node, as a supervisor would.
-            if !cluster.is_running(0) {
-                cluster.wait_for_exit(0).await;
-                cluster.spawn(0);
-            }
-            check_status_responds(&cluster).await
-        },
+        async || check_status_responds(&cluster).await,
     )
     .await;
 }

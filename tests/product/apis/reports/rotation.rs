@@ -5,7 +5,7 @@ use conclave_proto::reports::{
     ConsumerRow, ExposureKind, ExposureRow, ReportRequest, ReportRow, StaleFinding, StaleRow, StatusReason,
 };
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     requests::audit,
     setec::{Setec, send},
     vault::Vault,
@@ -304,39 +304,28 @@ async fn a_comparison_is_audited_once_and_is_no_read_of_the_secret() {
 
 #[tokio::test]
 async fn writing_the_same_value_again_is_no_rotation() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let rotations = async || {
-        let rows = rows::<StaleRow>(&cluster, &ReportRequest::default()).await;
-        Vec::from_iter(rows.into_iter().map(|row| (row.path, row.finding, row.due_ms)))
-    };
     for (name, max_versions) in [("kept", 10), ("trimmed", 1)] {
-        let metadata = json!({ "max_versions": max_versions, "custom_metadata": { "rotate_every": "2s" } });
+        let metadata = json!({ "max_versions": max_versions, "custom_metadata": { "rotate_every": "1h" } });
         root.post(&format!("secret/metadata/{name}"), metadata)
             .await
             .expect(204);
         root.put(name, database("hunter2", "a")).await;
     }
-    let overdue = eventually("both are overdue", TIMEOUT, async || {
-        let findings = rotations().await;
-        if findings.len() == 2 {
-            Ok(findings)
-        } else {
-            Err(format!("{findings:?}"))
-        }
-    })
-    .await;
+    cluster.advance_clock_s(3_600).await;
+    let rotations = async || {
+        let rows = rows::<StaleRow>(&cluster, &ReportRequest::default()).await;
+        Vec::from_iter(rows.into_iter().map(|row| (row.path, row.finding, row.due_ms)))
+    };
+    let overdue = rotations().await;
+    assert_eq!(overdue.len(), 2, "{overdue:?}");
     for name in ["kept", "trimmed"] {
         root.put(name, database("hunter2", "a")).await;
     }
     let findings = rotations().await;
     assert_eq!(findings.first(), overdue.first());
-    // On a slow machine, the new version is already overdue.
-    let (_, finding, due_ms) = &findings[1];
-    assert!(
-        *finding == StaleFinding::RotationUnknown || *due_ms > overdue[1].2,
-        "{findings:?}"
-    );
+    assert_eq!(findings[1].1, StaleFinding::RotationUnknown, "{findings:?}");
 
     root.put("kept", database("new", "a")).await;
     assert!(!rotations().await.contains(&overdue[0]));

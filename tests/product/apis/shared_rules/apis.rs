@@ -3,7 +3,7 @@
 use crate::apis::crud::caller::Crud;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     scaleway::{Scaleway, id},
     setec::{Setec, TestResponse, send},
     stand_in::{MockProviderServer, ProviderRequest, Reply},
@@ -45,7 +45,7 @@ pub(super) enum Deleter {
 
 /// One node, and a fully permitted caller of each API.
 pub(super) struct Apis {
-    _cluster: TestCluster,
+    pub cluster: TestCluster,
     pub setec: Setec,
     pub vault: Vault,
     pub scaleway: Scaleway,
@@ -129,7 +129,7 @@ impl Apis {
             vault: Vault::root(&cluster),
             scaleway: Scaleway::full(&cluster).await,
             crud: Crud::anonymous(&cluster),
-            _cluster: cluster,
+            cluster,
         };
         apis.vault.put(COPY_SOURCE, json!({ "n": 0 })).await;
         apis
@@ -261,16 +261,6 @@ impl Apis {
                 .get(&format!("secret/data/{name}?version={version}"))
                 .await,
         )
-    }
-
-    pub(super) async fn wait_until_expired(&self, name: &str, version: u32) {
-        eventually("the version expires", TIMEOUT, async || {
-            match self.is_readable(name, version).await {
-                true => Err("it is still readable".to_owned()),
-                false => Ok(()),
-            }
-        })
-        .await;
     }
 }
 

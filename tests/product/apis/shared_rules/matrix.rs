@@ -122,7 +122,7 @@ async fn every_writer_obeys_the_rules_of_a_mount_and_setec_after_the_opt_in() {
 
 #[tokio::test]
 async fn no_api_takes_the_last_version_of_a_protected_secret() {
-    let apis = Apis::start().await;
+    let mut apis = Apis::start().await;
     let protect = async |name: &str| {
         let path = format!("{}/protect", apis.scaleway_path(name).await);
         apis.scaleway.post(&path, json!({})).await.expect(200);
@@ -141,12 +141,13 @@ async fn no_api_takes_the_last_version_of_a_protected_secret() {
     // An expiry hides the last version, which then cannot be destroyed either.
     apis.set_rules(
         "expiring",
-        json!({ "max_versions": 1, "delete_version_after": "1s" }),
+        json!({ "max_versions": 1, "delete_version_after": "10m" }),
     )
     .await;
     protect("expiring").await;
     assert!(apis.write(Writer::VaultPut, "expiring", 1).await);
-    apis.wait_until_expired("expiring", 1).await;
+    apis.cluster.advance_clock_s(600).await;
+    assert!(!apis.is_readable("expiring", 1).await);
     for deleter in Deleter::ALL.into_iter().filter(|deleter| deleter.destroys()) {
         assert!(!apis.delete(deleter, "expiring").await, "{deleter:?}");
     }

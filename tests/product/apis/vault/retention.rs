@@ -1,6 +1,6 @@
 //! Version retention in KV version 2: `max_versions` and `delete_version_after`.
 
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::Setec, vault::Vault};
+use conclave_testkit::{TestCluster, setec::Setec, vault::Vault};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -56,22 +56,15 @@ async fn max_versions_limits_the_retained_versions() {
 
 #[tokio::test]
 async fn delete_version_after_hides_a_version_until_it_is_undeleted() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
     vault
-        .post("secret/metadata/brief", json!({"delete_version_after": "1s"}))
+        .post("secret/metadata/brief", json!({"delete_version_after": "10m"}))
         .await
         .expect(204);
     vault.put("brief", json!({"a": "b"})).await;
-    let gone: Value = eventually("the version has expired", TIMEOUT, async || {
-        let response = vault.get("secret/data/brief").await;
-        if response.status == 404 {
-            Ok(response.json())
-        } else {
-            Err(response.text())
-        }
-    })
-    .await;
+    cluster.advance_clock_s(600).await;
+    let gone = vault.get("secret/data/brief").await.expect(404).json();
     assert_eq!(gone["data"]["data"], Value::Null);
     assert_ne!(gone["data"]["metadata"]["deletion_time"], "");
     vault

@@ -2,7 +2,7 @@
 //! request, even at a node that has not applied them yet.
 
 use super::lagging_node::LaggingCluster;
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::send, vault::Vault};
+use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::{Value, json};
 
 const SECRET: &str = "secret/data/app";
@@ -135,20 +135,15 @@ async fn a_change_of_an_entity_or_group_applies_at_a_lagging_node() {
 
 #[tokio::test]
 async fn a_cached_policy_expires() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let cluster = TestCluster::builder().nodes(1).with_faults().start().await;
     let root = Vault::root(&cluster);
     set_up(&root).await;
     let (client, _) = root.create_token(json!({"policies": ["app"]})).await;
-    root.post(POLICY, json!({"policy": ALLOW, "ttl": "5s"}))
+    root.post(POLICY, json!({"policy": ALLOW, "ttl": "10m"}))
         .await
         .expect(204);
     client.get(SECRET).await.expect(200);
-    // No record changes from here on.
-    eventually("the policy has expired", TIMEOUT, async || {
-        match client.get(SECRET).await.status {
-            403 => Ok(()),
-            status => Err(format!("the status is {status}")),
-        }
-    })
-    .await;
+    // No record changes from here on. Policies expire by the wall clock, so no restart empties the cache.
+    cluster.set_clock_offset_ms(0, 600_000);
+    client.get(SECRET).await.expect(403);
 }

@@ -1,7 +1,7 @@
 //! The effect of the settings of AppRole roles, users, entities and quotas.
 
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     setec::{TestResponse, send},
     vault::Vault,
 };
@@ -127,7 +127,7 @@ async fn token_settings_limit_the_token() {
 
 #[tokio::test]
 async fn secret_id_settings_limit_logins() {
-    let (_cluster, root) = start().await;
+    let (mut cluster, root) = start().await;
     replace_role(&root, json!({"secret_id_num_uses": 1}))
         .await
         .expect(204);
@@ -153,23 +153,18 @@ async fn secret_id_settings_limit_logins() {
         .expect(403);
 
     // The TTL comes from the request, from the role, or from the mount's limit.
-    let mut expiring = vec![new_secret_id(&root, json!({"ttl": 1})).await];
-    root.post(ROLE, json!({"secret_id_ttl": 1})).await.expect(204);
+    let mut expiring = vec![new_secret_id(&root, json!({"ttl": 600})).await];
+    root.post(ROLE, json!({"secret_id_ttl": 600})).await.expect(204);
     expiring.push(new_secret_id(&root, json!({})).await);
     root.post(ROLE, json!({"secret_id_ttl": "48h"})).await.expect(204);
-    root.post("sys/auth/approle/tune", json!({"max_lease_ttl": "1s"}))
+    root.post("sys/auth/approle/tune", json!({"max_lease_ttl": "10m"}))
         .await
         .expect(204);
     expiring.push(new_secret_id(&root, json!({})).await);
+    cluster.advance_clock_s(600).await;
     for secret_id in &expiring {
-        assert_eq!(secret_id["secret_id_ttl"], 1);
-        eventually("the secret ID expires", TIMEOUT, async || {
-            match log_in(&root, secret_id).await.status {
-                400 => Ok(()),
-                status => Err(status.to_string()),
-            }
-        })
-        .await;
+        assert_eq!(secret_id["secret_id_ttl"], 600);
+        log_in(&root, secret_id).await.expect(400);
     }
 }
 

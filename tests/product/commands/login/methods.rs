@@ -2,7 +2,6 @@
 
 use super::{PASSWORD, User, start};
 use conclave_testkit::{
-    TIMEOUT, eventually,
     providers::{claims, enable},
     signer::Signer,
 };
@@ -61,21 +60,13 @@ async fn a_login_lasts_until_the_logout_revokes_it() {
 
 #[tokio::test]
 async fn an_expired_login_names_the_next_step() {
-    let (cluster, root) = start().await;
+    let (mut cluster, root) = start().await;
     let user = User::new(&cluster);
-    root.post("auth/userpass/users/ada", json!({"token_ttl": "6s"}))
+    root.post("auth/userpass/users/ada", json!({"token_ttl": "10m"}))
         .await
         .expect(204);
     user.log_in_as_ada().await;
-    eventually("the token expires", TIMEOUT, async || {
-        let output = user.run("get app/db", "").await;
-        if output.status.success() {
-            Err("it is valid".to_owned())
-        } else {
-            Ok(())
-        }
-    })
-    .await;
+    cluster.advance_clock_s(600).await;
     user.fail("get app/db", "", 4, "run `conclave login --context default`")
         .await;
     user.succeed("health", "").await;

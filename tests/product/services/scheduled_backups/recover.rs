@@ -2,7 +2,7 @@
 
 use super::{assert_contains, expect_exit, json_of, text, value_of};
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     requests::audit,
     scaleway::{Scaleway, id},
     vault::Vault,
@@ -169,19 +169,20 @@ async fn recovery_needs_three_permissions_and_a_signed_backup() {
 
 #[tokio::test]
 async fn expired_and_used_up_versions_need_force() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
     let (client, scaleway) = (cluster.client(), Scaleway::full(&cluster).await);
     for (name, policy) in [
         (
             "once",
             json!({"expires_once_accessed": true, "action": "disable"}),
         ),
-        ("brief", json!({"time_to_live": "2s", "action": "disable"})),
+        ("brief", json!({"time_to_live": "600s", "action": "disable"})),
     ] {
         let secret = scaleway.create(name, json!({"ephemeral_policy": policy})).await;
         scaleway.add(id(&secret), b"value").await;
     }
     let backup = take_backup(&cluster);
+    cluster.advance_clock_s(600).await;
     let recover = |options: &[&str], code| {
         expect_exit(
             &cluster,
@@ -199,13 +200,7 @@ async fn expired_and_used_up_versions_need_force() {
         "the copy has the read limit too"
     );
 
-    eventually("the version expires", TIMEOUT, async || {
-        match client.get("brief", Some(1)).await {
-            Ok(_) => Err("it can be read".to_owned()),
-            Err(_) => Ok(()),
-        }
-    })
-    .await;
+    assert!(client.get("brief", Some(1)).await.is_err(), "it has expired");
     assert_contains(&recover(&["brief"], 5), "has expired");
     recover(&["brief", "--force"], 0);
 }

@@ -2,7 +2,7 @@
 
 use super::versions_of;
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually,
+    TestCluster,
     scaleway::{Scaleway, id},
     setec::{Setec, TestResponse},
     vault::Vault,
@@ -102,30 +102,23 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
 
 #[tokio::test]
 async fn a_version_expires_after_its_time_to_live() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
     let scaleway = &Scaleway::full(&cluster).await;
 
     for (action, status) in [("disable", "disabled"), ("delete", "scheduled_for_deletion")] {
-        assert_expires(scaleway, action, status).await;
+        assert_expires(&mut cluster, scaleway, action, status).await;
     }
 }
 
-async fn assert_expires(scaleway: &Scaleway, action: &str, status: &str) {
-    let policy = json!({ "time_to_live": "1s", "action": action });
+async fn assert_expires(cluster: &mut TestCluster, scaleway: &Scaleway, action: &str, status: &str) {
+    let policy = json!({ "time_to_live": "600s", "action": action });
     let secret = scaleway
         .create(action, json!({ "ephemeral_policy": policy, "path": "/brief" }))
         .await;
     let version = scaleway.add(id(&secret), b"x").await;
     let expires_at = &version["ephemeral_properties"]["expires_at"];
     let path = format!("{}/1", versions_of(&secret));
-    eventually("the version has expired", TIMEOUT, async || {
-        match scaleway.get(&format!("{path}/access")).await {
-            response if response.status == 200 => Err("it still exists".to_owned()),
-            response => Ok(response),
-        }
-    })
-    .await
-    .expect(410);
+    cluster.advance_clock_s(600).await;
     let refused = scaleway.get(&format!("{path}/access")).await.expect(410).json();
     assert_eq!(
         (&refused["type"], &refused["resource"]),

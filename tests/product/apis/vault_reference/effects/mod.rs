@@ -12,7 +12,7 @@ mod token_settings;
 mod tokens;
 
 use super::openapi;
-use conclave_testkit::{TestCluster, repository, setec::TestResponse, vault::Vault};
+use conclave_testkit::{TestCluster, repository, vault::Vault};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -161,13 +161,4 @@ async fn renewed_ttl_s(root: &Vault, issued: &Value) -> u64 {
     let body = json!({"token": issued["auth"]["client_token"], "increment": "10h"});
     let renewed = write(root, "auth/token/renew", body).await;
     renewed["auth"]["lease_duration"].as_u64().expect("a TTL")
-}
-
-/// A condition for `eventually`.
-fn has_status(response: &TestResponse, status: u16) -> Result<(), String> {
-    if response.status == status {
-        Ok(())
-    } else {
-        Err(format!("{} {}", response.status, response.text()))
-    }
 }

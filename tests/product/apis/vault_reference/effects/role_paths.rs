@@ -1,7 +1,7 @@
 //! Fields of the paths below an AppRole role and below a user.
 
-use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, has_status, read, start, write};
-use conclave_testkit::{TIMEOUT, eventually, providers::enable};
+use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, read, start, write};
+use conclave_testkit::providers::enable;
 use serde_json::{Value, json};
 
 const ROLE: &str = "auth/approle/role/web";
@@ -78,7 +78,7 @@ async fn a_new_role_id_replaces_the_old_one() {
 
 #[tokio::test]
 async fn a_custom_secret_id_has_its_own_limits() {
-    let (_cluster, root) = start().await;
+    let (mut cluster, root) = start().await;
     enable(&root, "approle").await;
     write(&root, ROLE, json!({"role_id": "web"})).await;
     // The secret ID is the name of the field that it tests.
@@ -108,11 +108,9 @@ async fn a_custom_secret_id_has_its_own_limits() {
     create("token_bound_cidrs", json!("10.0.0.0/8")).await;
     let bound = client_with_issued_token(&root, &log_in("token_bound_cidrs").await.expect(200).json());
     bound.get("auth/token/lookup-self").await.expect(403);
-    assert_eq!(create("ttl", json!(1)).await["data"]["secret_id_ttl"], 1);
-    eventually("the secret ID expires", TIMEOUT, async || {
-        has_status(&log_in("ttl").await, 400)
-    })
-    .await;
+    assert_eq!(create("ttl", json!(600)).await["data"]["secret_id_ttl"], 600);
+    cluster.advance_clock_s(600).await;
+    log_in("ttl").await.expect(400);
 }
 
 #[tokio::test]

@@ -1,9 +1,6 @@
 //! Fields of mounts, policies, tools and KV reads.
 
-use super::{
-    PASSWORD, PASSWORD_HASH, client_with_issued_token, has_status, read, renewed_ttl_s, start, text, write,
-};
-use conclave_testkit::{TIMEOUT, eventually};
+use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, read, renewed_ttl_s, start, text, write};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
@@ -79,15 +76,15 @@ async fn the_settings_of_a_secrets_mount_apply() {
 
 #[tokio::test]
 async fn a_policy_stops_granting_when_it_expires() {
-    let (_cluster, root) = start().await;
+    let (mut cluster, root) = start().await;
     root.put("app", json!({"a": "b"})).await;
     let reader = client_with_issued_token(
         &root,
         &write(&root, "auth/token/create", json!({"policies": ["reader"]})).await,
     );
-    for name in ["ttl", "expiration"] {
-        for (seconds, status) in [(3_600, 200), (2, 403)] {
-            let expiration = Timestamp::now() + SignedDuration::from_secs(seconds);
+    for (name, clock_advance_s) in [("ttl", 0), ("expiration", 600)] {
+        for seconds in [3_600, 600] {
+            let expiration = Timestamp::now() + SignedDuration::from_secs(clock_advance_s + seconds);
             let value = if name == "ttl" {
                 json!(seconds)
             } else {
@@ -99,11 +96,10 @@ async fn a_policy_stops_granting_when_it_expires() {
                 json!({"policy": READER, name: value}),
             )
             .await;
-            eventually(name, TIMEOUT, async || {
-                has_status(&reader.get("secret/data/app").await, status)
-            })
-            .await;
+            reader.get("secret/data/app").await.expect(200);
         }
+        cluster.advance_clock_s(600).await;
+        reader.get("secret/data/app").await.expect(403);
     }
 }
 

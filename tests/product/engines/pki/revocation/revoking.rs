@@ -5,7 +5,6 @@ use super::{
     serials, start,
 };
 use crate::engines::pki::{assert_rejected, call, der, mount, parse, read, text, token_with};
-use conclave_testkit::{TIMEOUT, eventually};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -138,13 +137,11 @@ async fn only_the_holder_of_a_key_revokes_with_it() {
 
 #[tokio::test]
 async fn an_expired_certificate_is_not_revoked() {
-    let (_cluster, root, ca) = start().await;
-    let leaf = issue_at(&root, "pki/issue/any", json!({"common_name": "a", "ttl": "2s"})).await;
-    eventually("the certificate has expired", TIMEOUT, async || {
-        let page = read(&root, "inventory?state=expired").await;
-        page["certificates"].get(0).map(drop).ok_or(page.to_string())
-    })
-    .await;
+    let (mut cluster, root, ca) = start().await;
+    let leaf = issue_at(&root, "pki/issue/any", json!({"common_name": "a", "ttl": "10m"})).await;
+    cluster.advance_clock_s(660).await;
+    let page = read(&root, "inventory?state=expired").await;
+    assert!(page["certificates"].get(0).is_some(), "{page}");
     let response = root
         .post("pki/revoke", json!({"serial_number": leaf.serial}))
         .await;
