@@ -13,6 +13,7 @@ mod database_drivers;
 mod documents;
 mod engine_keys;
 mod guides;
+mod installers;
 #[path = "../support/lone_node.rs"]
 mod lone_node;
 mod release_files;

@@ -2,7 +2,7 @@
 //!
 //! The tests' own requests are signed by curl, so they do not depend on the code under test.
 
-use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address, repository, skip};
+use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address, prerequisites::install};
 use serde_json::{Value, json};
 use std::{net::SocketAddr, process::Stdio};
 use tokio::process::{Child, Command};
@@ -38,16 +38,9 @@ pub(crate) struct Moto {
 impl Moto {
     /// `None`: the test is skipped, because moto cannot be installed.
     pub(crate) async fn start() -> Option<Self> {
-        let installation = Command::new(repository().join("scripts/install-moto"))
-            .output()
-            .await;
-        let installation = installation.expect("the script runs");
-        if !installation.status.success() {
-            skip("moto is missing (scripts/install-moto)");
-            return None;
-        }
+        let program = install("moto").await?;
         let address = unique_address();
-        let process = Command::new(String::from_utf8_lossy(&installation.stdout).trim_end())
+        let process = Command::new(program)
             .args([
                 "--host",
                 &address.ip().to_string(),

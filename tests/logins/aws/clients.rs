@@ -5,24 +5,13 @@ use super::{
     moto::{Key, policy},
 };
 use conclave_testkit::{
+    prerequisites::install,
     programs::{assert_succeeded, examples::run_page, has_python_module, interop},
-    repository, skip,
+    skip,
 };
 use serde_json::{Value, json};
 use std::{ffi::OsStr, path::PathBuf};
 use tokio::process::Command;
-
-/// The path that an installation script prints. `None`: it failed.
-async fn install(script: &str) -> Option<PathBuf> {
-    let output = Command::new(repository().join("scripts").join(script))
-        .output()
-        .await;
-    let output = output.expect("the script runs");
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).trim_end().into())
-}
 
 /// A client that has this key, and no other source of credentials.
 fn client(fixture: &Fixture, program: impl AsRef<OsStr>, key: &Key) -> Command {
@@ -49,10 +38,10 @@ async fn the_vault_cli_hvac_and_botocore_log_in() {
         return;
     };
     let (Some(vault), Some(moto_server)) = (
-        install("install-vault-server").await,
-        install("install-moto").await,
+        install("vault-server").await,
+        install("moto").await.map(PathBuf::from),
     ) else {
-        return skip("the Vault CLI is missing (scripts/install-vault-server)");
+        return;
     };
     let user = moto
         .create_user("Alice", &policy(&["sts:GetCallerIdentity"]))

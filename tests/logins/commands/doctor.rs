@@ -18,6 +18,9 @@ async fn findings(shell: &Shell) -> String {
 
 #[tokio::test]
 async fn doctor_warns_of_unsafe_and_broken_logins() {
+    if !Directory::is_available().await {
+        return;
+    }
     let ((cluster, root), mut directory) = tokio::join!(one_node(), Directory::start());
     let administrator = Shell::administrator(&cluster);
     assert_eq!(findings(&administrator).await, "");

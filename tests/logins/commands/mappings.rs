@@ -10,6 +10,9 @@ use std::net::TcpListener;
 
 #[tokio::test]
 async fn ldap_mappings_and_lockout_apply_to_logins() {
+    if !Directory::is_available().await {
+        return;
+    }
     let ((cluster, root), directory) = tokio::join!(one_node(), Directory::start());
     let (administrator, user) = (Shell::administrator(&cluster), Shell::user(&cluster));
     administrator

@@ -32,6 +32,9 @@ async fn sign_in(root: &Vault, token: &str) {
 
 #[tokio::test]
 async fn offboarding_names_what_only_others_can_end() {
+    if !Directory::is_available().await {
+        return;
+    }
     let ((cluster, root), directory) = tokio::join!(one_node(), Directory::start());
     let (administrator, bob) = (Shell::administrator(&cluster), Shell::user(&cluster));
     for path in ["ldap", "second"] {

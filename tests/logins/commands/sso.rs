@@ -7,6 +7,9 @@ use serde_json::json;
 
 #[tokio::test]
 async fn a_directory_is_set_up_changed_and_removed() {
+    if !Directory::is_available().await {
+        return;
+    }
     let ((cluster, root), mut directory) = tokio::join!(one_node(), Directory::start());
     let (administrator, alice, bob) = (
         Shell::administrator(&cluster),
@@ -122,6 +125,9 @@ async fn a_directory_is_set_up_changed_and_removed() {
 
 #[tokio::test]
 async fn the_example_of_the_manual_works_in_a_method_that_is_not_configured_yet() {
+    if !Directory::is_available().await {
+        return;
+    }
     let ((cluster, root), directory) = tokio::join!(one_node(), Directory::start());
     // As after an interrupted setup. Reading its configuration returns defaults.
     root.post("sys/auth/ldap", json!({"type": "ldap"}))

@@ -195,6 +195,9 @@ async fn outcomes(server: &Api, client: &Value) -> Value {
 
 #[tokio::test]
 async fn logins_and_oidc_clients_move_and_follow_the_source() {
+    if !Directory::is_available().await {
+        return;
+    }
     let (cluster, directory) = tokio::join!(TestCluster::builder().nodes(1).start(), Directory::start());
     let Some(server) = VaultServer::start(&cluster).await else {
         return;

@@ -2,13 +2,16 @@
 
 use super::{
     fixture::{Fixture, assert_error, direct},
-    server::{BIND_PASSWORD, USER_DN},
+    server::{BIND_PASSWORD, Directory, USER_DN},
 };
 use conclave_testkit::requests::audit;
 use serde_json::json;
 
 #[tokio::test]
 async fn a_check_reports_each_server_and_what_a_user_would_get() {
+    if !Directory::is_available().await {
+        return;
+    }
     let fixture = Fixture::start().await;
     let (root, directory) = (&fixture.root, &fixture.directory);
     let mount = fixture.mount("ldap", json!({})).await;

@@ -2,12 +2,15 @@
 
 use super::{
     fixture::{Fixture, assert_error, merged},
-    server::BIND_PASSWORD,
+    server::{BIND_PASSWORD, Directory},
 };
 use serde_json::json;
 
 #[tokio::test]
 async fn writes_merge_are_checked_and_keep_the_password_with_its_servers() {
+    if !Directory::is_available().await {
+        return;
+    }
     let fixture = Fixture::start().await;
     let (root, directory) = (&fixture.root, &fixture.directory);
     root.post("sys/auth/new", json!({"type": "ldap"}))

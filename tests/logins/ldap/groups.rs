@@ -2,12 +2,15 @@
 
 use super::{
     fixture::{Fixture, assert_error},
-    server::{BIND_DN, GROUP_DN, USER_DN, group_ldif, password_of},
+    server::{BIND_DN, Directory, GROUP_DN, USER_DN, group_ldif, password_of},
 };
 use serde_json::json;
 
 #[tokio::test]
 async fn groups_are_complete_or_the_login_fails() {
+    if !Directory::is_available().await {
+        return;
+    }
     let settings = format!(
         "sizelimit size.soft=4 size.hard=4 size.prtotal=unlimited\n\
          access to dn.exact=\"cn=ops,{GROUP_DN}\" by dn.exact=\"{BIND_DN}\" read by * none"
@@ -78,6 +81,9 @@ async fn groups_are_complete_or_the_login_fails() {
 
 #[tokio::test]
 async fn mappings_give_policies_and_appear_in_the_access_report() {
+    if !Directory::is_available().await {
+        return;
+    }
     let fixture = Fixture::start().await;
     let (root, mount) = (&fixture.root, fixture.mount("ldap", json!({})).await);
     mount

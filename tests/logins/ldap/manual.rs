@@ -1,10 +1,16 @@
 //! The examples of the manual's page.
 
-use super::{fixture::Fixture, server::BIND_PASSWORD};
+use super::{
+    fixture::Fixture,
+    server::{BIND_PASSWORD, Directory},
+};
 use conclave_testkit::programs::examples::run_page;
 
 #[tokio::test]
 async fn the_examples_of_the_manual_work() {
+    if !Directory::is_available().await {
+        return;
+    }
     let Fixture {
         cluster, directory, ..
     } = Fixture::start().await;

@@ -2,7 +2,7 @@
 
 use super::{
     fixture::{Fixture, assert_error, direct, merged, policies},
-    server::{GROUP_DN, USER_DN, password_of},
+    server::{Directory, GROUP_DN, USER_DN, password_of},
 };
 use futures::future::join_all;
 use serde_json::json;
@@ -12,6 +12,9 @@ const SPELLINGS: [&str; 5] = ["ALICE", " alice", "aLice  ", "ａlice", "alice\u{
 
 #[tokio::test]
 async fn filter_and_dn_characters_stay_text() {
+    if !Directory::is_available().await {
+        return;
+    }
     let fixture = Fixture::start().await;
     let (name, dn) = (r"#o,b+c*(d)\e/f", format!(r"uid=\#o\,b\+c*(d)\\e/f,{USER_DN}"));
     fixture.directory.modify(&format!(
@@ -50,6 +53,9 @@ async fn filter_and_dn_characters_stay_text() {
 
 #[tokio::test]
 async fn no_spelling_evades_a_mapping_or_the_lockout() {
+    if !Directory::is_available().await {
+        return;
+    }
     let fixture = Fixture::start().await;
     // Unlike `uid`, `memberUid` is case-sensitive.
     let group = format!(

@@ -2,7 +2,7 @@
 
 use super::{
     fixture::{Fixture, Mount},
-    server::{BIND_DN, BIND_PASSWORD, USER_DN, password_of},
+    server::{BIND_DN, BIND_PASSWORD, Directory, USER_DN, password_of},
 };
 use serde_json::json;
 
@@ -12,6 +12,9 @@ attributetype ( 1.2.840.113556.1.4.221 NAME 'sAMAccountName' SUP name )";
 
 #[tokio::test]
 async fn a_service_account_finds_users_by_their_upn_or_account_name() {
+    if !Directory::is_available().await {
+        return;
+    }
     let fixture = Fixture::start_with(1, SCHEMA).await;
     fixture.directory.modify(&format!(
         "dn: uid=alice,{USER_DN}\nchangetype: modify\nadd: objectClass\nobjectClass: extensibleObject\n-\n\

@@ -2,7 +2,7 @@
 
 use super::{
     fixture::{Fixture, assert_error},
-    server::{GROUP_DN, USER_DN, group_ldif},
+    server::{Directory, GROUP_DN, USER_DN, group_ldif},
 };
 use conclave_testkit::{setec::TestResponse, vault::Vault};
 use serde_json::{Value, json};
@@ -14,6 +14,9 @@ async fn renew(root: &Vault, auth: &Value) -> TestResponse {
 
 #[tokio::test]
 async fn a_renewal_follows_the_directory_at_any_node() {
+    if !Directory::is_available().await {
+        return;
+    }
     let mut fixture = Fixture::start_with(3, "").await;
     let (root, mount) = (fixture.root.clone(), fixture.mount("ldap", json!({})).await);
     fixture

@@ -8,7 +8,7 @@
 //!
 //! Like many directories, it treats a bind with an empty password as an anonymous one, which succeeds.
 
-use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address, repository};
+use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address, prerequisites::install};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::{
@@ -108,25 +108,23 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
+    /// Installs OpenLDAP. If this host cannot, the test is reported as skipped.
+    pub(crate) async fn is_available() -> bool {
+        install("openldap").await.is_some()
+    }
+
     pub(crate) async fn start() -> Self {
         Self::start_with("").await
     }
 
     /// Starts a server with additional global lines in `slapd.conf`.
     pub(crate) async fn start_with(settings: &str) -> Self {
-        let output = Command::new(repository().join("scripts/install-openldap"))
-            .output()
-            .unwrap();
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        let programs = install("openldap").await.expect("OpenLDAP can be installed");
         let (address, files) = (unique_address(), tempfile::tempdir().unwrap());
         let listeners = [address.port(), 0].map(|port| TcpListener::bind((address.ip(), port)).unwrap());
         let mut directory = Self {
             process: None,
-            programs: String::from_utf8_lossy(&output.stdout).trim_end().into(),
+            programs: programs.into(),
             address,
             tls_port: listeners[1].local_addr().unwrap().port(),
             certificates: Certificates::write(files.path(), &address.ip().to_string()),

@@ -2,12 +2,15 @@
 
 use super::{
     fixture::{Fixture, merged},
-    server::Certificates,
+    server::{Certificates, Directory},
 };
 use serde_json::json;
 
 #[tokio::test]
 async fn no_password_is_sent_without_verified_tls() {
+    if !Directory::is_available().await {
+        return;
+    }
     let settings = "TLSVerifyClient demand\nTLSCipherSuite NORMAL:-VERS-ALL:+VERS-TLS1.2";
     let fixture = Fixture::start_with(1, settings).await;
     let (directory, files) = (&fixture.directory, tempfile::tempdir().unwrap());

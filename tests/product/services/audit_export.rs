@@ -2,7 +2,7 @@
 //! caller proves, according to both verifiers.
 
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually, programs::has_python_module, repository, vault::Vault,
+    TIMEOUT, TestCluster, eventually, prerequisites::has_python_verifier, repository, vault::Vault,
 };
 use serde_json::{Value, json};
 use std::{
@@ -394,7 +394,7 @@ impl Auditor {
             Some(if is_valid { 0 } else { 5 }),
             "{output:?}"
         );
-        if has_python_module("cryptography") {
+        if has_python_verifier() {
             let mut python = Command::new("python3");
             python.arg(repository().join("docs/verify_audit.py"));
             let second = python

@@ -3,7 +3,7 @@
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::AuditListRequest;
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, go::GoModule, programs::has_python_module, skip};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, go::GoModule, prerequisites::has_python_verifier};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -143,7 +143,7 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
         stdout.contains("all records about secret/other/7: 3, each as it was recorded"),
         "{stdout}"
     );
-    assert!(!has_python() || auditor.verify_in_python(&team).0);
+    assert!(!has_python_verifier() || auditor.verify_in_python(&team).0);
     let last = text.lines().count() - 2;
     let less: Vec<&str> = text
         .lines()
@@ -154,7 +154,7 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
     fs::write(&team.path, less.join("\n")).expect("it is written");
     let refused = auditor.cluster.run(&verify);
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
-    assert!(!has_python() || !auditor.verify_in_python(&team).0);
+    assert!(!has_python_verifier() || !auditor.verify_in_python(&team).0);
 
     let mut foreign = auditor.export("all", &[]);
     foreign.lines[0]["secret"] = json!("prod/db");
@@ -186,7 +186,7 @@ async fn a_later_log_continues_an_earlier_checkpoint() {
     let later = auditor.export("later", &option);
     assert_eq!(auditor.verify(&later, &option), Vec::<String>::new());
     let in_python = |bundle: &Bundle| auditor.verify_in_python_with(bundle, &option).0;
-    assert!(!has_python() || in_python(&later));
+    assert!(!has_python_verifier() || in_python(&later));
     let since = later.entries()[100]["time_ms"].as_u64().expect("a time");
     let times = auditor.export("times", &["--since", &time(since), "--until", &time(since + 1)]);
     assert_eq!(auditor.verify(&times, &[]), Vec::<String>::new());
@@ -201,7 +201,7 @@ async fn a_later_log_continues_an_earlier_checkpoint() {
     let mut another = later.clone();
     another.lines[0]["continues"]["proof"][0] = another.lines[1]["proof"][0].clone();
     another.write();
-    assert!(!has_python() || !in_python(&another));
+    assert!(!has_python_verifier() || !in_python(&another));
     let faults = auditor.verify(&another, &option);
     assert_eq!(
         faults,
@@ -335,8 +335,8 @@ mod clients {
 
     #[tokio::test]
     async fn the_independent_python_verifier_agrees() {
-        if !has_python() {
-            return skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
+        if !has_python_verifier() {
+            return;
         }
         let auditor = Auditor::with_history().await;
         let verify = |bundle: &Bundle| auditor.verify_in_python(bundle);
@@ -605,7 +605,7 @@ async fn pruned_entries_are_distinguished_from_omitted_ones() {
     let allowed = ["--allow-pruned"];
     assert_eq!(auditor.verify(&about, &allowed), Vec::<String>::new());
     let in_python = |bundle: &Bundle, options: &[&str]| auditor.verify_in_python_with(bundle, options).0;
-    if has_python() {
+    if has_python_verifier() {
         assert!(in_python(&about, &allowed) && !in_python(&about, &[]));
     }
 
@@ -625,7 +625,7 @@ async fn pruned_entries_are_distinguished_from_omitted_ones() {
                 faults.len() == 1 && faults[0].ends_with("are missing"),
                 "{faults:?}"
             );
-            assert!(!has_python() || !in_python(&less, &allowed));
+            assert!(!has_python_verifier() || !in_python(&less, &allowed));
         }
     }
 }
@@ -814,10 +814,6 @@ impl Auditor {
         );
         faults
     }
-}
-
-fn has_python() -> bool {
-    has_python_module("cryptography")
 }
 
 impl Bundle {

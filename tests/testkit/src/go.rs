@@ -42,11 +42,18 @@ impl GoModule {
     /// Compiles the module's tests into one binary and returns its path. `arguments` are passed to `go test`.
     pub fn compile_tests(&self, name: &str, arguments: &[&str]) -> PathBuf {
         let program = crate::build_cache().join(name);
+        // Renamed into place, because another test may be running or compiling the same program.
+        let directory = tempfile::tempdir_in(crate::build_cache()).expect("a temporary directory");
+        let new_program = directory.path().join(name);
         let mut command = Command::new("go");
-        command.args(["test", "-c", "-o"]).arg(&program).args(arguments);
+        command
+            .args(["test", "-c", "-o"])
+            .arg(&new_program)
+            .args(arguments);
         let compiled = command.current_dir(&self.0).output().expect("go runs");
         let stderr = String::from_utf8_lossy(&compiled.stderr);
         assert!(compiled.status.success(), "{name} does not compile:\n{stderr}");
+        fs::rename(new_program, &program).expect("the program is renamed into place");
         program
     }
 

@@ -28,6 +28,7 @@ pub mod node_files;
 pub mod loopback;
 pub mod network;
 pub mod preload;
+pub mod prerequisites;
 pub mod programs;
 pub mod providers;
 pub mod raw;
@@ -44,6 +45,7 @@ pub mod vault;
 pub mod x509;
 
 pub use locations::{BINARY, build_cache, repository};
+pub use prerequisites::skip;
 
 use conclave_client::{Client, Settings};
 use conclave_dev::{
@@ -767,20 +769,4 @@ pub fn stress_duration(otherwise_s: u64) -> Duration {
     let seconds = variables.iter().find_map(|variable| std::env::var(variable).ok());
     let seconds = seconds.and_then(|seconds| seconds.parse().ok());
     Duration::from_secs(seconds.unwrap_or(otherwise_s))
-}
-
-/// Reports that a test cannot run on this host, and why. `make test` lists the skipped tests. With
-/// `CONCLAVE_NO_SKIPS=1`, as in `.ci/run`, they fail.
-pub fn skip(reason: &str) {
-    assert!(
-        std::env::var_os("CONCLAVE_NO_SKIPS").is_none_or(|value| value != "1"),
-        "must not be skipped: {reason}"
-    );
-    eprintln!("skipped: {reason}");
-    if let Some(path) = std::env::var_os("CONCLAVE_SKIPPED_FILE") {
-        let file = OpenOptions::new().create(true).append(true).open(path);
-        // One write, so that the lines of concurrent test processes do not mix.
-        file.and_then(|mut file| file.write_all(format!("{reason}\n").as_bytes()))
-            .expect("the list of skipped tests can be written");
-    }
 }

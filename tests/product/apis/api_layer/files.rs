@@ -205,6 +205,8 @@ async fn check_start_and_reload_apply_the_same_key_file_permissions() {
     let mut cases = vec![(0o644, None, false), (0o660, None, false), (0o640, None, is_root)];
     if is_root {
         cases.push((0o640, Some(65_533), false));
+    } else {
+        conclave_testkit::skip("the case of a key that another user owns: it needs root");
     }
     for ((mode, owner, allowed), reloads) in cases.into_iter().zip(1_u8..) {
         set(mode, owner);

@@ -4,6 +4,7 @@
 use super::caller::Crud;
 use conclave_testkit::{
     TestCluster,
+    prerequisites::install_blocking,
     programs::{assert_succeeded, interop},
     skip,
 };
@@ -43,18 +44,15 @@ async fn official_sdks_resolve_what_is_written() {
         }
         None => skip("secrets-sdk: it needs python3 and the package (pip install secrets-sdk==0.1.0)"),
     }
-    match Python::with_later_sdk() {
-        Some(sdk) => {
-            let resolutions = resolve(2, sdk);
-            let expected = [
-                json!([now, now]),
-                json!([now, "two"]),
-                json!([before, before]),
-                json!([missing, { "error": "KeyError" }]),
-            ];
-            assert_eq!(resolutions, expected);
-        }
-        None => skip("empowernow-secrets-sdk: it could not be installed (scripts/install-empowernow-sdk)"),
+    if let Some(sdk) = Python::with_later_sdk() {
+        let resolutions = resolve(2, sdk);
+        let expected = [
+            json!([now, now]),
+            json!([now, "two"]),
+            json!([before, before]),
+            json!([missing, { "error": "KeyError" }]),
+        ];
+        assert_eq!(resolutions, expected);
     }
 }
 
@@ -71,11 +69,8 @@ impl Python {
     }
 
     fn with_later_sdk() -> Option<Self> {
-        let installed =
-            Command::new(conclave_testkit::repository().join("scripts/install-empowernow-sdk")).output();
-        let installed = installed.ok().filter(|output| output.status.success())?;
-        let folder = assert_succeeded("the installation", &installed);
-        let python = Path::new(folder.trim_end()).join("bin/python");
+        let folder = install_blocking("empowernow-sdk")?;
+        let python = Path::new(&folder).join("bin/python");
         Some(Self(python.to_string_lossy().into_owned()))
     }
 }

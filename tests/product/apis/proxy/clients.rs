@@ -6,12 +6,12 @@ use conclave_pki::{CaKind, CertificateAuthority, Validity};
 use conclave_testkit::{
     TIMEOUT, TestCluster, eventually, loopback,
     node_files::{configure, section},
+    prerequisites::install,
     programs::assert_succeeded,
     providers::{claims, enable},
     repository,
     setec::send,
     signer::Signer,
-    skip,
     stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
@@ -265,7 +265,7 @@ struct Site {
 impl Site {
     /// Starts both with the page's blocks number `example` in TOML and in the proxy's language.
     async fn start(program: &str, example: usize) -> Option<Self> {
-        let programs = install("proxies").await?;
+        let programs = PathBuf::from(install("proxies").await?);
         let mut cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
         let (address, plain_address) = (loopback::unique_address(), loopback::unique_address());
         let directory = cluster.path().display().to_string();
@@ -368,16 +368,4 @@ fn write_public_certificate(cluster: &TestCluster, address: SocketAddr) {
     write("secrets.pem", certificate);
     write("secrets.key", key);
     write("secrets-with-key.pem", &[certificate, key].concat());
-}
-
-/// Runs `scripts/install-NAME`, and returns the path that it prints. `None` if the test is skipped.
-async fn install(name: &str) -> Option<PathBuf> {
-    let script = format!("scripts/install-{name}");
-    let output = Command::new(repository().join(&script)).output().await;
-    let output = output.expect("the script runs");
-    if !output.status.success() {
-        skip(&format!("{script} failed: a test of docs/proxy.md needs it"));
-        return None;
-    }
-    Some(String::from_utf8_lossy(&output.stdout).trim_end().into())
 }

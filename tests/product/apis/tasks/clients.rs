@@ -1,7 +1,7 @@
 //! The official Vault CLI on the objects that the tasks create.
 
 use super::{Fixture, assert_unchanged, issuer::Issuer};
-use conclave_testkit::{programs::assert_succeeded, repository, skip};
+use conclave_testkit::{prerequisites::install, programs::assert_succeeded};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -21,15 +21,11 @@ async fn run_vault(fixture: &Fixture, program: &str, arguments: &str) -> String 
 /// Terraform does the same after an import.
 #[tokio::test]
 async fn objects_that_the_vault_cli_reads_and_writes_back_stay_intact() {
-    let installed = Command::new(repository().join("scripts/install-vault-server"))
-        .output()
-        .await;
-    let program = match installed {
-        Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
-        _ => return skip("the Vault CLI could not be installed (scripts/install-vault-server)"),
+    let Some(program) = install("vault-server").await else {
+        return;
     };
     let fixture = Fixture::start().await;
-    let vault = async |arguments: &str| run_vault(&fixture, program.trim_end(), arguments).await;
+    let vault = async |arguments: &str| run_vault(&fixture, &program, arguments).await;
     let issuer = Issuer::set_up(&fixture).await;
     let gitlab = format!(
         "--gitlab acme/shop --repository-id 42 --branch main --issuer {}",

@@ -12,13 +12,14 @@ mod transit;
 use conclave_testkit::{
     TestCluster,
     go::GoModule,
+    prerequisites::install_blocking,
     programs::{assert_succeeded, has_python_module, interop, run},
-    repository, skip,
+    skip,
 };
 use std::{
     env,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
 };
 
 #[tokio::test]
@@ -51,8 +52,8 @@ async fn unmodified_clients_work_at_every_node() {
 
 #[tokio::test]
 async fn hvac_passes_its_own_tests() {
-    let Some(folder) = install("install-hvac-tests") else {
-        return skip("hvac's own tests: they could not be installed (scripts/install-hvac-tests)");
+    let Some(folder) = install("hvac-tests") else {
+        return;
     };
     let cluster = TestCluster::builder().nodes(3).with_shamir_seal().launch();
     let shares = cluster.unseal().await;
@@ -67,8 +68,8 @@ async fn hvac_passes_its_own_tests() {
 /// The official Vault CLI on a new cluster: first the operator commands, then the everyday ones.
 #[tokio::test]
 async fn the_vault_cli_works() {
-    let Some(program) = install("install-vault-server") else {
-        return skip("the Vault CLI could not be installed (scripts/install-vault-server)");
+    let Some(program) = install("vault-server") else {
+        return;
     };
     let cluster = TestCluster::builder().nodes(3).with_shamir_seal().launch();
     for script in ["try_operator.py", "try_vault.py"] {
@@ -183,13 +184,8 @@ fn client_command(program: &Path, home: &Path, cluster: &TestCluster, node: usiz
 }
 
 /// Runs an installation script, and returns the path that it prints.
-fn install(script: &str) -> Option<PathBuf> {
-    let output = Command::new(repository().join("scripts").join(script))
-        .stderr(Stdio::inherit())
-        .output()
-        .ok()?;
-    let path = String::from_utf8(output.stdout).expect("a path");
-    output.status.success().then(|| path.trim_end().into())
+fn install(name: &str) -> Option<PathBuf> {
+    install_blocking(name).map(PathBuf::from)
 }
 
 /// Builds the vaultrs program, which has its own workspace to keep its dependencies out of the product's.

@@ -437,14 +437,13 @@ async fn keys_move_in_and_out() {
 
 mod clients {
     use super::*;
-    use conclave_testkit::{programs::assert_succeeded, repository, skip};
+    use conclave_testkit::{prerequisites::install, programs::assert_succeeded};
     use std::process::Command;
 
     #[tokio::test]
     async fn the_age_program_decrypts_a_file() {
-        let installed = Command::new(repository().join("scripts/install-age")).status();
-        if !installed.expect("the script runs").success() {
-            return skip("scripts/install-age failed: the format of encrypted files is not checked");
+        if install("age").await.is_none() {
+            return;
         }
         let cluster = start().await;
         let admin = Cli::administrator(&cluster);

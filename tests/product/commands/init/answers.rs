@@ -277,5 +277,7 @@ fn only_a_pod_may_have_a_metrics_port_and_keys_for_its_group() {
         assert!(!check(true).contains("warning:"));
         chown(&key, None, Some(65_533)).expect("root can change the group");
         assert!(check(true).contains("read by its group"));
+    } else {
+        conclave_testkit::skip("the case of a key that its group can read: it needs root");
     }
 }

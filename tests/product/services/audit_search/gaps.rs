@@ -3,7 +3,7 @@
 use super::{SearchResult, all_pages, reads, request};
 use conclave_proto::audit_gap::GapKind;
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually, programs::has_python_module, repository, vault::Vault,
+    TIMEOUT, TestCluster, eventually, prerequisites::has_python_verifier, repository, vault::Vault,
 };
 use conclave_types::time::saturating_timestamp;
 use serde_json::{Value, json};
@@ -77,7 +77,7 @@ impl Verdicts {
         let keys = cluster.succeed(&["audit", "key"]);
         let verify = ["audit", "verify", &bundle, "--key", &keys];
         let json = cluster.succeed(&[&["--json"], &verify[..]].concat());
-        let python = has_python_module("cryptography").then(|| {
+        let python = has_python_verifier().then(|| {
             let mut python = Command::new("python3");
             python.arg(repository().join("docs/verify_audit.py"));
             let output = python.args([&bundle, &keys]).output().expect("python3 runs");

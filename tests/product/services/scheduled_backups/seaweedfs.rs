@@ -1,7 +1,7 @@
 //! SeaweedFS as an S3 service on loopback. It verifies the signature of every request from a node.
 
 use super::{ACCESS_KEY, SECRET_KEY};
-use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address, repository, skip};
+use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address, prerequisites::install};
 use serde_json::json;
 use std::{
     fs::{self, File},
@@ -21,13 +21,7 @@ pub(super) struct SeaweedFs {
 impl SeaweedFs {
     /// `None` if it cannot be installed.
     pub(super) async fn start() -> Option<Self> {
-        let installed = Command::new(repository().join("scripts/install-seaweedfs")).output();
-        let installed = installed.expect("the script runs");
-        if !installed.status.success() {
-            skip("SeaweedFS is missing (scripts/install-seaweedfs)");
-            return None;
-        }
-        let program = String::from_utf8_lossy(&installed.stdout).trim_end().to_owned();
+        let program = install("seaweedfs").await?;
         let directory = tempfile::tempdir().expect("a directory");
         let identity = json!({
             "name": "conclave",

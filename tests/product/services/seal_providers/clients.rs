@@ -11,8 +11,9 @@ use conclave_testkit::{
     TIMEOUT, TestCluster, eventually,
     load::Load,
     node_files::{configure, section},
+    prerequisites::install,
     programs::assert_succeeded,
-    repository, skip,
+    repository,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ use std::{fs, net::TcpListener, path::Path, process::Command};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_migrates_from_a_file_to_transit_to_kms_and_shares_outlive_the_kms_key() {
-    let (Some(moto_server), Some(_)) = (install("install-moto"), install("install-vault-server")) else {
+    let (Some(moto_server), Some(_)) = (install("moto").await, install("vault-server").await) else {
         return;
     };
     let mut cluster = TestCluster::builder().start().await;
@@ -127,7 +128,7 @@ async fn a_cluster_migrates_from_a_file_to_transit_to_kms_and_shares_outlive_the
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_transit_token_is_reported_and_every_auth_method_unseals() {
-    if install("install-vault-server").is_none() {
+    if install("vault-server").await.is_none() {
         return;
     }
     let mut cluster = TestCluster::builder().nodes(1).start().await;
@@ -229,7 +230,7 @@ async fn an_expired_transit_token_is_reported_and_every_auth_method_unseals() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_pkcs11_example_unseals_with_softhsm() {
-    let Some(module) = install("install-softhsm") else {
+    let Some(module) = install("softhsm").await else {
         return;
     };
     let mut cluster = TestCluster::builder().nodes(1).start().await;
@@ -266,17 +267,6 @@ async fn the_pkcs11_example_unseals_with_softhsm() {
     assert!(error.contains("rejected this PIN earlier"), "{error}");
     write_private(Path::new(&pin), "1234\n");
     wait_for_slot(&cluster, "hsm", SlotState::Usable).await;
-}
-
-/// Runs an installation script, and returns the path that it prints. Skips the test if it fails.
-fn install(script: &str) -> Option<String> {
-    let output = Command::new(repository().join("scripts").join(script)).output();
-    let output = output.expect("the script runs");
-    if !output.status.success() {
-        skip(&format!("scripts/{script} failed: a seal provider is not tested"));
-        return None;
-    }
-    Some(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
 }
 
 /// Creates the key `seal`, and the policy `seal` that docs/seal-providers.md shows.

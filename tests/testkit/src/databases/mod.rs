@@ -11,7 +11,7 @@ mod tls;
 pub use session::DatabaseSession;
 pub use tls::{CERTIFICATE_USER, TlsFiles};
 
-use crate::{TIMEOUT, loopback::unique_address, repository, skip};
+use crate::{TIMEOUT, loopback::unique_address, prerequisites::install};
 use process::ServerProcess;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -22,7 +22,6 @@ use std::{
     time::{Duration, Instant},
 };
 use tempfile::TempDir;
-use tokio::process::Command;
 
 pub const ADMIN_USER: &str = "conclave";
 pub const ADMIN_PASSWORD: &str = "first-admin-password";
@@ -54,14 +53,7 @@ impl DatabaseKind {
         if let Some(program) = std::env::var_os(format!("CONCLAVE_TESTED_{}", self.name().to_uppercase())) {
             return Some(program.into());
         }
-        let script = format!("scripts/install-{}", self.name());
-        let output = Command::new(repository().join(&script)).output().await;
-        let output = output.expect("the script runs");
-        if !output.status.success() {
-            skip(&format!("{self:?} is missing ({script})"));
-            return None;
-        }
-        Some(String::from_utf8_lossy(&output.stdout).trim_end().into())
+        install(self.name()).await.map(PathBuf::from)
     }
 }
 

@@ -151,11 +151,12 @@ async fn propose(
 
 /// The output of the independent Python verifier, if it can run.
 fn run_python_verifier(bundle: &Path, key: &str) -> Option<String> {
+    if !conclave_testkit::prerequisites::has_python_verifier() {
+        return None;
+    }
     let program = conclave_testkit::repository().join("docs/verify_audit.py");
     let mut python = process::Command::new("python3");
     let python = python.arg(program).arg(bundle).arg(key).arg("--allow-pruned");
-    let output = python.output().ok()?;
-    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    let has_package = !String::from_utf8_lossy(&output.stderr).contains("ModuleNotFoundError");
-    has_package.then_some(stdout)
+    let output = python.output().expect("python3 runs");
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }

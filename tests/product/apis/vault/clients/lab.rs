@@ -102,5 +102,5 @@ pub(super) fn assert_fails(command: &mut Command, message: &str) {
 
 /// Runs `scripts/install-NAME`, which must succeed, and returns the path that it prints.
 pub(super) fn require(name: &str) -> PathBuf {
-    install(&format!("install-{name}")).unwrap_or_else(|| panic!("scripts/install-{name} failed"))
+    install(name).unwrap_or_else(|| panic!("scripts/install-{name} failed"))
 }

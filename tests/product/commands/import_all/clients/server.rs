@@ -1,9 +1,9 @@
 //! A real Vault server with TLS, and a client that calls it and Conclave alike.
 
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually, repository,
+    TIMEOUT, TestCluster, eventually,
+    prerequisites::install,
     setec::{TestResponse, send},
-    skip,
 };
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
@@ -112,15 +112,7 @@ impl VaultServer {
     /// Starts an empty Vault with the certificate of the cluster's node, so that its clients differ only in the address.
     /// Returns `None`, and reports the test as skipped, if Vault cannot be installed.
     pub(super) async fn start(cluster: &TestCluster) -> Option<Self> {
-        let installed = Command::new(repository().join("scripts/install-vault-server"))
-            .output()
-            .await;
-        let installed = installed.expect("the script runs");
-        if !installed.status.success() {
-            skip("scripts/install-vault-server failed: the import of a whole Vault is not tested");
-            return None;
-        }
-        let program = String::from_utf8_lossy(&installed.stdout).trim_end().to_owned();
+        let program = install("vault-server").await?;
         let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         let address = address.expect("a free port");
         let [certificate, key, config] =

@@ -101,6 +101,8 @@ async fn keys_stay_local_where_possible_and_no_file_is_lost() {
     fs::set_permissions(&key_path, fs::Permissions::from_mode(0o644)).expect("a mode");
     if rustix::process::geteuid().is_root() {
         chown(&key_path, Some(1), Some(2)).expect("an owner");
+    } else {
+        conclave_testkit::skip("the case of a key that another user owns: it needs root");
     }
     let before = fs::metadata(&key_path).expect("a file");
     fixture.run(&format!("{issue} --replace"));
