@@ -3,15 +3,17 @@
 # one node is upgraded and rolled back. A release with the segment log (0.2 and later) continues on the same data; one with
 # the RocksDB log (0.1) must reject it, and rejoins with an empty data directory. Afterwards the released CLI
 # and the released verify_audit.py must still export and verify one secret's audit entries.
-#   tests/upgrade.sh RELEASED [PROGRAM]     by default the program that `make dev` builds
-# RELEASED_COMMIT is the commit of RELEASED, by default that of 0.3. Needs curl, jq and Python's `cryptography`.
+#   tests/upgrade.sh [RELEASED [PROGRAM]]     by default the last release, and the program that `make dev` builds
+# RELEASED_COMMIT is the commit of RELEASED. The default is the one that it reports, or else that of 0.4 or 0.3.
+# Needs curl, jq and Python's `cryptography`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-released=$(realpath "$1")
-program=$(realpath "${2:-${CARGO_TARGET_DIR:-target}/release/conclave}")
-released_commit=${RELEASED_COMMIT:-21be7b9a}
-# The state machine version that the upgrade must reach.
+released=${1:-$(scripts/build-baseline --dev "${RELEASED_COMMIT:-}")}
+released=$(realpath "$released")
+program=$(realpath "${2:-${CARGO_TARGET_DIR:-target}/debug/conclave}")
+released_commit=${RELEASED_COMMIT:-$("$released" version --json | jq -r '.commit // {"0.4.0": "cf5bf211"}[.version] // "21be7b9a"')}
+# The state machine version that the upgrade must reach. The release may already have it.
 newest_version=14
 folder=$(mktemp -d)
 patience_s=60
