@@ -5,9 +5,8 @@
 //! |---|---|
 //! | `operations` | reads and writes of secrets and registry records |
 //! | `keys` | the keys of secrets engines, which are used but never read |
-//! | `leases` | tokens, API keys and other credentials that expire |
 //! | `metric_definitions` | names and descriptions of the metrics |
-//! | `mounts` | namespaces, secrets engines and auth methods by path |
+//! | `mounts` | the stored records of namespaces and mounts |
 //!
 //! An `async fn` is compiled again in each crate that awaits it. So a large one that several crates use only awaits a
 //! boxed, non-generic function, which is compiled here. setec's put, get and poll are exempt, to save the allocation.
@@ -20,7 +19,6 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod keys;
-pub mod leases;
 pub mod metric_definitions;
 pub mod mounts;
 pub mod operations;

@@ -1,6 +1,6 @@
-//! Credentials that can expire, re-exported from [`conclave_operations::leases`].
+//! Credentials that can expire, re-exported from [`conclave_leases`].
 
-pub use conclave_operations::leases::{
+pub use conclave_leases::{
     AccessToken, Anchor, ApiKey, AuthKey, BrowserSession, DescriptionError, EntryOwner, ExpiredKeyMarker,
     GrantedLease, IssuingRole, KeyEndReason, KeyHolder, KeyPermissions, KnownKey, Lease, LeaseContent,
     LeaseIdentifiers, LeasePage, LeaseSelector, LeaseUpdate, Leases, NewLease, OauthClient, PathIndexed,
@@ -9,5 +9,5 @@ pub use conclave_operations::leases::{
 
 /// Serializes plaintext objects in lease content.
 pub mod objects {
-    pub use conclave_operations::leases::objects::{deserialize, serialize};
+    pub use conclave_leases::objects::{deserialize, serialize};
 }

@@ -3,7 +3,8 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `operations`, `keys`, `leases`, `mounts` | re-exports from `conclave-operations` |
+//! | `operations`, `keys` | re-exports from `conclave-operations` |
+//! | `leases`, `mounts` | re-exports from `conclave-leases` and `conclave-mounts` |
 //! | `devices` | devices that joined the cluster |
 //! | `job_record` | the replicated, unaudited record of a background job |
 //! | `operator` | membership, backup and key rotation requests |
@@ -11,7 +12,7 @@
 //! | `proofs` | background signing and archiving of the audit log |
 //! | `metric_definitions` | names and descriptions of the metrics |
 //!
-//! May depend on `conclave-operations` and the crates below it. It knows no API and no HTTP server.
+//! May depend on `conclave-mounts` and the crates below it. It knows no API and no HTTP server.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 

@@ -1,13 +1,16 @@
-//! Namespaces and mounts, re-exported from [`conclave_operations::mounts`].
+//! Namespaces and mounts, re-exported from [`conclave_mounts`] and [`conclave_operations::mounts`].
 
+pub use conclave_mounts::{
+    AuthCleanUpHook, DeletedMount, KvMountPath, MountUnchanged, Mounts, PathResolution, RECOVERY_PERIOD,
+    ResolvedPath, RestorableMount, RoleCertificates, stored_namespaces,
+};
 pub use conclave_operations::mounts::{
-    AuthCleanUpHook, CleanUpHook, DeletedMount, Engine, EngineType, KvMountPath, LocatedMount, Metadata,
-    Mount, MountMove, MountSettings, MountUnchanged, Mounts, Namespace, PathResolution, RECOVERY_PERIOD,
-    ResolvedPath, RestorableMount, RoleCertificates, is_key_store, random_uuid, stored_namespaces,
+    CleanUpHook, Engine, EngineType, LocatedMount, Metadata, Mount, MountMove, MountSettings, Namespace,
+    is_key_store, random_uuid,
 };
 pub use sweep::sweep;
 
 /// The background job that destroys the data of removed mounts and namespaces.
 pub mod sweep {
-    pub use conclave_operations::mounts::sweep::sweep;
+    pub use conclave_mounts::sweep::sweep;
 }

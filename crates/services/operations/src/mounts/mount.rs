@@ -1,6 +1,6 @@
 //! The stored record of a mount, and the types of secrets engine and auth method.
 
-use super::{Namespace, table, uuid};
+use super::{Namespace, uuid};
 use crate::operations::{Caller, OperationError, Operations};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::LeaseId;
@@ -17,6 +17,14 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 use zeroize::Zeroizing;
+
+/// The built-in mounts of every namespace. They cannot be removed.
+pub const BUILT_IN_MOUNTS: [(&str, Engine); 4] = [
+    ("auth/token/", Engine::Token),
+    ("cubbyhole/", Engine::Cubbyhole),
+    ("identity/", Engine::Identity),
+    ("sys/", Engine::System),
+];
 
 /// A mount together with its location.
 #[derive(Clone)]
@@ -44,7 +52,7 @@ pub struct Mount {
     #[serde(default)]
     pub anchor: Option<LeaseId>,
     /// The parent of the tokens from logins at this mount. It is a child of `anchor`, and is revoked alone by
-    /// [`log_out`](super::Mounts::log_out).
+    /// `Mounts::log_out`.
     #[serde(default)]
     pub logins: Option<LeaseId>,
     /// A free-form description.
@@ -123,7 +131,7 @@ impl MountMove {
     const EARLIER_PATHS_MAX: usize = 32;
 
     /// Adds the paths that the mount had up to its previous move, if it had one.
-    pub(super) fn add_history(&mut self, previous: Option<&Self>) {
+    pub fn add_history(&mut self, previous: Option<&Self>) {
         self.has_all_paths = previous.is_none_or(|previous| previous.has_all_paths);
         let paths = previous
             .iter()
@@ -256,7 +264,8 @@ impl EngineType {
         }
     }
 
-    pub(super) fn has_anchor(&self) -> bool {
+    /// Whether [`Self::require_anchor`] was called.
+    pub fn has_anchor(&self) -> bool {
         let engines = ANCHORED.read().unwrap_or_else(PoisonError::into_inner);
         engines.contains(&self)
     }
@@ -423,7 +432,7 @@ impl Mount {
     const DEFAULT_ACCESSOR: &'static str = "kv_secret";
 
     /// The default mount, which setec's API uses. It starts at `secret/` in the root namespace.
-    pub(super) fn default_mount() -> Self {
+    pub fn default_mount() -> Self {
         Self {
             accessor: Self::DEFAULT_ACCESSOR.to_owned(),
             description: "secrets, which setec's API and `conclave get` read too".to_owned(),
@@ -433,7 +442,7 @@ impl Mount {
     }
 
     /// One of the built-in mounts that every namespace has.
-    pub(super) fn new_built_in(engine: Engine, namespace: &Namespace) -> Self {
+    pub fn new_built_in(engine: Engine, namespace: &Namespace) -> Self {
         let uuid_prefix = &namespace.uuid[..namespace.uuid.len() - 2];
         Self {
             uuid: format!("{uuid_prefix}{:02x}", engine.built_in_number()),
@@ -469,7 +478,7 @@ impl Mount {
     }
 
     /// The mount's store, given its namespace's storage path.
-    pub(super) fn store_in(&self, home: &NamespacePath) -> StorePath {
+    pub fn store_in(&self, home: &NamespacePath) -> StorePath {
         if self.is_setec() && *home == NamespacePath::root() {
             return StorePath::setec();
         }
@@ -543,7 +552,7 @@ impl Record for Mount {
 impl LocatedMount {
     /// Whether it is one of the built-in mounts that every namespace has permanently.
     pub fn is_built_in(&self) -> bool {
-        table::BUILT_IN_MOUNTS.iter().any(|(path, _)| *path == self.path)
+        BUILT_IN_MOUNTS.iter().any(|(path, _)| *path == self.path)
     }
 
     /// The store of its secrets.

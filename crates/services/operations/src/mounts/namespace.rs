@@ -32,11 +32,14 @@ pub type Metadata = BTreeMap<String, String>;
 
 /// The record of a namespace, stored by name in its parent's registry. New fields must have defaults.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct NamespaceRecord {
-    pub(super) uuid: String,
-    pub(super) anchor: Option<LeaseId>,
+pub struct NamespaceRecord {
+    /// See [`Namespace::uuid`].
+    pub uuid: String,
+    /// See [`Namespace::anchor`].
+    pub anchor: Option<LeaseId>,
+    /// See [`Namespace::metadata`].
     #[serde(default)]
-    pub(super) metadata: Metadata,
+    pub metadata: Metadata,
 }
 
 impl Record for NamespaceRecord {
@@ -77,7 +80,8 @@ impl Namespace {
         }
     }
 
-    pub(super) const ID_BYTES: usize = 8;
+    /// The length of the [ID](Self::id) of any namespace but the root.
+    pub const ID_BYTES: usize = 8;
 
     /// Converts a path in this namespace to a path from the root namespace.
     pub fn path_of(&self, path: &str) -> String {
@@ -88,7 +92,7 @@ impl Namespace {
     }
 
     /// Builds a child namespace from its record.
-    pub(super) fn child(&self, name: &str, record: &NamespaceRecord) -> Result<Self, NameError> {
+    pub fn child(&self, name: &str, record: &NamespaceRecord) -> Result<Self, NameError> {
         let path = self.path_of(name);
         Ok(Self {
             home: NamespacePath::new(format!("{path}~{}", record.uuid))?,

@@ -26,11 +26,13 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::operations::call";
 
 /// The context of one request on an unsealed node.
-pub(crate) struct Call<'a> {
-    pub operations: &'a Operations,
-    pub caller: &'a Caller,
+///
+/// It has the keyring and can propose any command. It is public for `conclave-leases`, and must not be re-exported to the APIs.
+pub struct Call<'a> {
+    pub(crate) operations: &'a Operations,
+    pub(crate) caller: &'a Caller,
     pub action: Action,
-    pub subject: Subject<'a>,
+    pub(crate) subject: Subject<'a>,
     /// Extra text for the encrypted part of its audit entries.
     pub detail: Option<String>,
     pub keyring: Arc<Keyring>,
@@ -75,7 +77,7 @@ impl From<&CommandResponse> for LogPosition {
 
 impl<'a> Call<'a> {
     /// Begins a call. Fails on a sealed node, but waits for the keyring on a node that has just started.
-    pub(crate) async fn begin(
+    pub async fn begin(
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
@@ -97,7 +99,7 @@ impl<'a> Call<'a> {
     }
 
     /// As [`Self::begin`], but does not wait for the keyring.
-    pub(crate) fn begin_now(
+    pub fn begin_now(
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
@@ -236,7 +238,7 @@ impl<'a> Call<'a> {
     ///
     /// If the response to a read was lost and the secret has changed since, the read is proposed again, with
     /// an audit entry of its own (rule 5). The deadline ends the repetitions.
-    pub(crate) async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
+    pub async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
         self.propose_opening(operation, None).await
     }
 
@@ -266,10 +268,7 @@ impl<'a> Call<'a> {
     }
 
     /// Like [`Self::propose`], for several steps that apply atomically.
-    pub(crate) async fn propose_steps(
-        &self,
-        mut steps: Vec<Step>,
-    ) -> Result<CommandResponse, OperationError> {
+    pub async fn propose_steps(&self, mut steps: Vec<Step>) -> Result<CommandResponse, OperationError> {
         let is_denial = |step: &Step| matches!(step.operation, Operation::Refuse(_));
         let has_only_denials = steps.iter().all(is_denial);
         // Denials have their own limit. `operate` is exempt, so that an operator can always intervene.
@@ -328,12 +327,12 @@ impl<'a> Call<'a> {
     }
 
     /// Builds a step with an audit entry for this call.
-    pub(crate) fn step(&self, operation: Operation) -> Step {
+    pub fn step(&self, operation: Operation) -> Step {
         self.step_as(self.action, operation)
     }
 
     /// Like [`Self::step`], audited as another action.
-    pub(crate) fn step_as(&self, action: Action, operation: Operation) -> Step {
+    pub fn step_as(&self, action: Action, operation: Operation) -> Step {
         self.step_with_detail(action, self.detail.clone(), operation)
     }
 
@@ -358,7 +357,7 @@ impl<'a> Call<'a> {
     }
 
     /// Like [`Self::step_as`], with another subject than the call's.
-    pub(crate) fn step_about(&self, subject: Subject<'_>, action: Action, operation: Operation) -> Step {
+    pub fn step_about(&self, subject: Subject<'_>, action: Action, operation: Operation) -> Step {
         let record = PlainRecord::new(self.caller, &self.operations.node_name, subject);
         record.step_for(
             &self.operations.cluster,
@@ -370,7 +369,7 @@ impl<'a> Call<'a> {
     }
 
     /// As [`Self::propose`], but a rejected command is an error. Also returns the log index.
-    pub(crate) async fn execute(&self, operation: Operation) -> Result<(StepResult, u64), OperationError> {
+    pub async fn execute(&self, operation: Operation) -> Result<(StepResult, u64), OperationError> {
         let response = self.propose(operation).await?;
         let index = response.index;
         Ok((single_step_result(response.outcome)??, index))
@@ -420,7 +419,7 @@ impl<'a> Call<'a> {
     }
 
     /// Audits a read of something other than a secret, and waits until this node has applied the entry.
-    pub(crate) async fn audit_read(&self, read: MetadataRead) -> Result<(), OperationError> {
+    pub async fn audit_read(&self, read: MetadataRead) -> Result<(), OperationError> {
         let (_, index) = self.execute(Operation::Look(read)).await?;
         self.wait_applied(index).await
     }
@@ -436,9 +435,7 @@ impl<'a> Call<'a> {
 }
 
 /// The result of a command with one step.
-pub(crate) fn single_step_result(
-    outcome: Outcome,
-) -> Result<Result<StepResult, StepRejection>, OperationError> {
+pub fn single_step_result(outcome: Outcome) -> Result<Result<StepResult, StepRejection>, OperationError> {
     match outcome {
         Outcome::Done(mut results) if results.len() == 1 => Ok(Ok(results.remove(0))),
         Outcome::Done(_) => Err(unexpected_response()),

@@ -38,7 +38,8 @@ pub use audit_export_plan::{ExportedSecret, SecretProofs};
 pub use audit_proofs::NewCheckpoint;
 pub use backup::Backup;
 pub use batch_read::{BatchError, BatchRead, WantedVersion};
-pub(crate) use call::{Call, LogPosition, single_step_result, unexpected_response};
+pub use call::{Call, single_step_result};
+pub(crate) use call::{LogPosition, unexpected_response};
 pub use change::{
     Change, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE, USER_DELETION,
     VersionConfiguration, VersionSelection,

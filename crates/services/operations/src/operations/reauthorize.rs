@@ -235,7 +235,7 @@ impl Call<'_> {
     }
 
     /// A read barrier that also checks the caller's authorization, for responses without an audit entry.
-    pub(crate) async fn read_barrier(&self) -> Result<Freshness, OperationError> {
+    pub async fn read_barrier(&self) -> Result<Freshness, OperationError> {
         if self.caller.basis.to_spend().is_some() {
             // Boxed to keep the future small: few leases have limited uses.
             self.spend_use().boxed().await?;

@@ -5,7 +5,7 @@ use crate::{
     leases::{GrantedLease, Token},
     operations::{AuditMode, Caller, OperationError},
 };
-use conclave_operations::leases::{NewLease, ROOT_TOKEN_PATH, root_token_lease, temporary_token_lease};
+use conclave_leases::{NewLease, ROOT_TOKEN_PATH, root_token_lease, temporary_token_lease};
 use conclave_types::name::NamespacePath;
 
 /// Counting stops at this number.

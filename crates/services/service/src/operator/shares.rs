@@ -15,7 +15,7 @@ use conclave_cluster::{
     command::{MetadataRead, Operation},
     model::Action,
 };
-use conclave_operations::leases::{issuing, root_token_lease};
+use conclave_leases::{issuing, root_token_lease};
 use conclave_seal::{
     Delivery, Keyring, PgpKey, PgpMessage, RekeyRequest, RekeyResult, RekeyStatus, RootTokenRequest,
     ShamirSealState, Share, ShareError, ShareProgress, SplitRequest, VerificationResult,

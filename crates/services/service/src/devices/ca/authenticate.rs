@@ -11,7 +11,7 @@ use conclave_identity::{
     AuthenticatedCaller, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, DeviceRegistry, Identity,
     PreconditionGranularity, PresentedDeviceCertificate,
 };
-use conclave_operations::leases::BarrierLimiter;
+use conclave_leases::BarrierLimiter;
 use conclave_types::{
     grants::{ConfiguredGrants, Grants, Principal, PrincipalKind},
     name::NamespacePath,

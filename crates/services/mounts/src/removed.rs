@@ -1,0 +1,257 @@
+//! Records of disabled mounts and deleted namespaces. A mount can be restored for a week, and then the
+//! [sweep](super::sweep) destroys its data.
+
+use super::{
+    Mount, Mounts, Namespace,
+    change::record_read_window,
+    drafts::{invalid, mount_table},
+};
+use conclave_catalog::registry::{Draft, Record};
+use conclave_operations::operations::{Caller, OperationError};
+use conclave_types::{name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize};
+use std::{io, mem, sync::Arc, time::Duration};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// How long a disabled mount can be restored.
+pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// The directory of these records in the root namespace.
+pub(super) const REMOVED_PREFIX: &str = "removed";
+
+/// A removed mount or namespace. The record is named by the mount's accessor or the namespace's UUID.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct RemovalRecord {
+    /// State time of the removal, in milliseconds.
+    pub(super) removed_ms: u64,
+    /// The path of the namespace that was removed or contained the mount. `home` is its storage path.
+    pub(super) namespace: String,
+    pub(super) home: String,
+    pub(super) what: RemovedItem,
+    /// Whether its destruction has begun. Then it cannot be restored.
+    #[serde(default)]
+    pub(super) is_doomed: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RemovedItem {
+    Mount { path: String, mount: Box<Mount> },
+    Namespace { uuid: String },
+}
+
+/// A disabled mount that can be restored.
+pub struct RestorableMount {
+    /// The path of its namespace.
+    pub namespace: String,
+    /// Its path in that namespace.
+    pub path: String,
+    /// Its stored record.
+    pub mount: Mount,
+    /// State time in milliseconds when it was disabled.
+    pub removed_ms: u64,
+    /// State time in milliseconds until which it can be restored. `None`: indefinitely, for the default
+    /// mount.
+    pub until_ms: Option<u64>,
+}
+
+/// The name of the record for an accessor or UUID.
+fn record_name(id: &str) -> String {
+    format!("{REMOVED_PREFIX}/{id}")
+}
+
+impl RestorableMount {
+    /// Its path from the root namespace.
+    pub fn full_path(&self) -> String {
+        match self.namespace.as_str() {
+            "" => self.path.clone(),
+            namespace => format!("{namespace}/{}", self.path),
+        }
+    }
+}
+
+impl Record for RemovalRecord {
+    const KIND: &'static str = "removed mount or namespace";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl RemovalRecord {
+    /// Stores this record in the command that removes the mount or namespace.
+    pub(super) fn store(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
+        let id = match &self.what {
+            RemovedItem::Mount { mount, .. } => &mount.accessor,
+            RemovedItem::Namespace { uuid } => uuid,
+        };
+        Ok(draft.put(&NamespacePath::root(), &record_name(id), self)?)
+    }
+
+    /// When the data can be destroyed. `None`: never. The period restarts after a [restore or
+    /// recovery](Mounts::founded_ms), because the backup may have been restored to get this very mount back.
+    pub(super) fn restorable_until_ms(&self, restorable: Duration, founded_ms: u64) -> Option<u64> {
+        let is_setec = matches!(&self.what, RemovedItem::Mount { mount, .. } if mount.is_setec());
+        let restorable_ms = u64::try_from(restorable.as_millis()).unwrap_or(u64::MAX);
+        (!is_setec).then(|| self.removed_ms.max(founded_ms).saturating_add(restorable_ms))
+    }
+
+    fn into_restorable(self, founded_ms: u64) -> Option<RestorableMount> {
+        if self.is_doomed {
+            return None;
+        }
+        let until_ms = self.restorable_until_ms(RECOVERY_PERIOD, founded_ms);
+        let RemovedItem::Mount { path, mount } = self.what else {
+            return None;
+        };
+        Some(RestorableMount {
+            namespace: self.namespace,
+            path,
+            mount: *mount,
+            removed_ms: self.removed_ms,
+            until_ms,
+        })
+    }
+}
+
+impl Mounts {
+    /// The maximum number of mounts in a listing.
+    const LISTED_MAX: usize = 10_000;
+    /// The number of records that are read together.
+    const PAGE_SIZE: usize = 1_000;
+
+    /// Lists the restorable mounts, newest first: all, or those from one full path. Requires `operate`, and
+    /// is audited.
+    pub async fn restorable(
+        &self,
+        caller: &Caller,
+        path: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Vec<RestorableMount>, OperationError> {
+        let operations = &self.operations;
+        operations
+            .look_at_records(caller, "removed mounts", deadline)
+            .await?;
+        let (root, founded_ms) = (NamespacePath::root(), self.last_restore_ms()?);
+        let (mut mounts, mut after) = (Vec::<RestorableMount>::new(), None::<String>);
+        loop {
+            let path = path.map(str::to_owned);
+            let pick = move |_: &str, removal: Arc<RemovalRecord>| {
+                let restorable = RemovalRecord::clone(&removal).into_restorable(founded_ms)?;
+                let is_meant = path.as_ref().is_none_or(|path| restorable.full_path() == *path);
+                is_meant.then_some(restorable)
+            };
+            let page = operations
+                .registry()
+                .page(
+                    &root,
+                    REMOVED_PREFIX,
+                    after.as_deref(),
+                    Self::PAGE_SIZE,
+                    pick,
+                    deadline,
+                )
+                .await?;
+            after = page.picked.last().map(|last| record_name(&last.mount.accessor));
+            // Records are stored in no meaningful order.
+            mounts.extend(page.picked);
+            mounts.sort_unstable_by_key(|mount| std::cmp::Reverse(mount.removed_ms));
+            mounts.truncate(Self::LISTED_MAX);
+            if !page.has_more {
+                return Ok(mounts);
+            }
+        }
+    }
+
+    /// The time of the last restore or recovery of this cluster, in milliseconds since 1970. 0: there was
+    /// none.
+    pub(super) fn last_restore_ms(&self) -> io::Result<u64> {
+        let restore_points = self.cluster.view().restore_points()?;
+        Ok(restore_points
+            .last()
+            .map_or(0, |restore_point| restore_point.time_us / 1_000))
+    }
+
+    /// Restores the mount with this accessor at its old path, with all its data. Its tokens stay revoked. Its window for
+    /// repeated reads is turned off, because the caller need not have `audit`.
+    ///
+    /// # Errors
+    /// `NotFound`: no such mount can be restored. `Invalid`: its path is in use or its namespace is gone.
+    pub async fn restore(
+        &self,
+        caller: &Caller,
+        accessor: &str,
+        deadline: Instant,
+    ) -> Result<RestorableMount, OperationError> {
+        let (root, founded_ms) = (NamespacePath::root(), self.last_restore_ms()?);
+        let change = |draft: &mut Draft<'_>| {
+            let removal = draft
+                .get::<RemovalRecord>(&root, &record_name(accessor))?
+                .ok_or(OperationError::NotFound)?;
+            let restorable = RemovalRecord::clone(&removal).into_restorable(founded_ms);
+            let restorable = restorable.ok_or(OperationError::NotFound)?;
+            let namespace = self.namespace_in(draft, &restorable.namespace)?;
+            let namespace = namespace.filter(|namespace| namespace.home.as_str() == removal.home);
+            let no_namespace = || {
+                invalid(format!(
+                    "the mount cannot be restored because its namespace {:?} was deleted",
+                    restorable.namespace
+                ))
+            };
+            let namespace = namespace.ok_or_else(no_namespace)?;
+            mount_table(draft, &namespace)?.check_free(&restorable.path)?;
+            let mut mount = restorable.mount.clone();
+            let old_window_s = mem::take(&mut mount.config.repeated_read_window);
+            record_read_window(draft, &namespace, &restorable.path, old_window_s, &mut mount);
+            self.mount_at(draft, &namespace, &restorable.path, mount)?;
+            draft.delete::<RemovalRecord>(&root, &record_name(accessor))?;
+            Ok(restorable)
+        };
+        let subject = format!("mount restore {accessor}");
+        self.operations
+            .change_records(caller, &subject, change, deadline)
+            .await
+    }
+
+    /// Resolves a namespace path. The command is rejected if the result changes before it applies.
+    fn namespace_in(&self, draft: &mut Draft<'_>, path: &str) -> Result<Option<Namespace>, OperationError> {
+        let mut namespace = Namespace::root();
+        for name in path.split('/').filter(|name| !name.is_empty()) {
+            match mount_table(draft, &namespace)?.namespace(name) {
+                Some(child) => namespace = child.clone(),
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(namespace))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Engine;
+
+    #[test]
+    fn the_recovery_period_restarts_after_a_restore() {
+        let removed = RemovalRecord {
+            removed_ms: 5_000,
+            namespace: String::new(),
+            home: String::new(),
+            what: RemovedItem::Mount {
+                path: "kv/".to_owned(),
+                mount: Box::new(Mount::new(Engine::KvV2)),
+            },
+            is_doomed: false,
+        };
+        let until_ms = |founded_ms| removed.restorable_until_ms(Duration::from_secs(1), founded_ms);
+        assert_eq!(until_ms(0), Some(6_000));
+        assert_eq!(until_ms(4_000), Some(6_000));
+        assert_eq!(until_ms(90_000), Some(91_000));
+    }
+}

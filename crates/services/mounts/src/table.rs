@@ -1,0 +1,170 @@
+//! The mount table of one namespace, as of one log index.
+
+use super::{BUILT_IN_MOUNTS, LocatedMount, Mount, Namespace, NamespaceRecord};
+use conclave_catalog::registry::{CorruptRecordError, Record, Records};
+use conclave_cluster::command::Precondition;
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use zeroize::Zeroizing;
+
+/// The mounts and child namespaces of a namespace.
+pub(super) struct MountTable {
+    /// The precondition that no authorization record of the namespace has changed, including these.
+    pub(super) precondition: Precondition,
+    namespaces: Arc<BTreeMap<String, Namespace>>,
+    mounts: Arc<BTreeMap<String, Arc<LocatedMount>>>,
+}
+
+/// The initial path of the default mount.
+pub(super) const DEFAULT_MOUNT_PATH: &str = "secret/";
+
+/// A marker record in the root namespace: the default mount is not at its initial path.
+pub(super) struct DefaultMountMarker;
+
+impl Record for DefaultMountMarker {
+    const KIND: &'static str = "mount taken away";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::default()
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        bytes.is_empty().then_some(Self)
+    }
+}
+
+impl MountTable {
+    /// Builds the table from a namespace's records, or returns the cached one.
+    pub(super) fn from_records(
+        records: &Records,
+        namespace: &Namespace,
+    ) -> Result<Arc<Self>, CorruptRecordError> {
+        let read = || {
+            // The maps survive changes to other kinds of records. The precondition does not.
+            let kinds = &[Mount::KIND, NamespaceRecord::KIND, DefaultMountMarker::KIND];
+            let maps = records.index_of(kinds, || Self::build(records, namespace))?;
+            Ok(Self {
+                precondition: records.unchanged(),
+                namespaces: maps.namespaces.clone(),
+                mounts: maps.mounts.clone(),
+            })
+        };
+        records.derived("what is mounted", |_: &Self| true, read)
+    }
+
+    fn build(records: &Records, namespace: &Namespace) -> Result<Self, CorruptRecordError> {
+        let mut mounts = BTreeMap::new();
+        let mut lay = |path: &str, mount: Arc<Mount>| {
+            let located_mount = LocatedMount {
+                namespace: namespace.clone(),
+                path: path.to_owned(),
+                mount,
+            };
+            mounts.insert(path.to_owned(), Arc::new(located_mount));
+        };
+        for (path, engine) in BUILT_IN_MOUNTS {
+            lay(path, Mount::new_built_in(engine, namespace).into());
+        }
+        if namespace.is_root() && records.get::<DefaultMountMarker>(DEFAULT_MOUNT_PATH)?.is_none() {
+            lay(DEFAULT_MOUNT_PATH, Mount::default_mount().into());
+        }
+        for path in records.names::<Mount>() {
+            if let Some(mount) = records.get::<Mount>(&path)? {
+                lay(&path, mount);
+            }
+        }
+        let mut namespaces = BTreeMap::new();
+        for name in records.names::<NamespaceRecord>() {
+            let record = records.get::<NamespaceRecord>(&name)?;
+            // A namespace whose path is too long cannot have been created.
+            if let Some(Ok(child)) = record.map(|record| namespace.child(&name, &record)) {
+                namespaces.insert(name, child);
+            }
+        }
+        Ok(Self {
+            precondition: records.unchanged(),
+            namespaces: namespaces.into(),
+            mounts: mounts.into(),
+        })
+    }
+
+    /// The child namespace with this name.
+    pub(super) fn namespace(&self, name: &str) -> Option<&Namespace> {
+        self.namespaces.get(name)
+    }
+
+    /// All child namespaces in name order.
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = (&str, &Namespace)> {
+        let entries = self.namespaces.iter();
+        entries.map(|(name, namespace)| (name.as_str(), namespace))
+    }
+
+    /// The mount at exactly this path.
+    pub(super) fn mount(&self, path: &str) -> Option<&Arc<LocatedMount>> {
+        self.mounts.get(path)
+    }
+
+    /// All mounts in path order.
+    pub(super) fn mounts(&self) -> impl Iterator<Item = &Arc<LocatedMount>> {
+        self.mounts.values()
+    }
+
+    /// The mount that contains a path. The mount's own path matches without its trailing slash too.
+    pub(super) fn mount_of(&self, path: &str) -> Option<&Arc<LocatedMount>> {
+        // Mounts do not nest, so only the last one that sorts before the path can contain it.
+        let until = (Bound::Unbounded, Bound::Included(path));
+        let before = self.mounts.range::<str, _>(until).next_back();
+        let enclosing_mount = before.filter(|(mount, _)| path.starts_with(mount.as_str()));
+        match enclosing_mount {
+            Some((_, located_mount)) => Some(located_mount),
+            None => self.mounts.get(&format!("{path}/")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Engine;
+
+    fn table(paths: &[&str]) -> MountTable {
+        let mounted = |path: &&str| {
+            let mounted = LocatedMount {
+                namespace: Namespace::root(),
+                path: (*path).to_owned(),
+                mount: Mount::new(Engine::KvV2).into(),
+            };
+            ((*path).to_owned(), Arc::new(mounted))
+        };
+        MountTable {
+            precondition: Precondition::Unchanged {
+                secret: conclave_cluster::model::SecretId([0; 16]),
+                revision: 0,
+            },
+            namespaces: Arc::default(),
+            mounts: Arc::new(paths.iter().map(mounted).collect()),
+        }
+    }
+
+    #[test]
+    fn a_path_resolves_to_the_mount_that_contains_it() {
+        let table = table(&["a-b/", "a/", "a0/b/", "auth/approle/", "b/c/d/"]);
+        for (path, mount) in [
+            ("a/x/y", Some("a/")),
+            ("a/", Some("a/")),
+            ("a", Some("a/")),
+            ("a-b/x", Some("a-b/")),
+            ("a-c/x", None),
+            ("a0/b", Some("a0/b/")),
+            ("a0/bc", None),
+            ("a0/", None),
+            ("auth/approle/login", Some("auth/approle/")),
+            ("auth/other/login", None),
+            ("b/c/d/e", Some("b/c/d/")),
+            ("", None),
+            ("zz", None),
+        ] {
+            let mount_path = table.mount_of(path).map(|mounted| mounted.path.as_str());
+            assert_eq!(mount_path, mount, "{path}");
+        }
+    }
+}
