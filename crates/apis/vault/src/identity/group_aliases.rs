@@ -181,17 +181,6 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
     Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
-impl Group {
-    /// A copy with its modification time and counter advanced.
-    pub(super) fn touched(&self, now_ms: u64) -> Self {
-        Self {
-            changed_ms: now_ms,
-            changes: self.changes + 1,
-            ..self.clone()
-        }
-    }
-}
-
 async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     let change = |draft: &mut Draft<'_>| {
         let groups = Groups::load(&*draft.records(call.namespace_path())?)?;

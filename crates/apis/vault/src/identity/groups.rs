@@ -21,7 +21,7 @@ use super::{
 use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::model::Action;
-use conclave_service::{mounts::random_uuid, operations::OperationError};
+use conclave_service::operations::OperationError;
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -351,19 +351,6 @@ impl GroupRequest {
         group.changed_ms = now_ms;
         group.changes += 1;
         Ok(group)
-    }
-}
-
-impl Group {
-    /// A group with a generated name.
-    pub(super) fn new(now_ms: u64) -> Self {
-        Self {
-            id: random_uuid(),
-            name: format!("group_{}", &random_uuid()[..18]),
-            made_ms: now_ms,
-            changed_ms: now_ms,
-            ..Self::default()
-        }
     }
 }
 

@@ -83,7 +83,7 @@ async fn merge(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         merged_entity.changed_ms = expiry_clock_ms(&call.app);
         for id in &from {
             let source_entity = find(draft, id, "entity id to merge from is invalid")?;
-            merged_entity.absorb(&source_entity, &keep)?;
+            absorb(&mut merged_entity, &source_entity, &keep)?;
             replace(draft, call.namespace_path(), Some(&source_entity), None)?;
         }
         replace(draft, call.namespace_path(), Some(&before), Some(&merged_entity))?;
@@ -94,36 +94,34 @@ async fn merge(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
-impl Entity {
-    /// Takes over another entity's aliases and IDs, but not its policies. `keep` selects the alias where both
-    /// have one at the same mount.
-    fn absorb(&mut self, other: &Self, keep: &[String]) -> Result<(), OperationError> {
-        for alias in &other.aliases {
-            if let Some(index) = self
-                .aliases
-                .iter()
-                .position(|existing_alias| existing_alias.mount_accessor == alias.mount_accessor)
-            {
-                if keep.contains(&self.aliases[index].id) {
-                    continue;
-                }
-                if !keep.contains(&alias.id) {
-                    return Err(OperationError::Invalid(format!(
-                        "both entities have an alias of the mount {}: merge one entity at a time, and name the alias to \
-                         keep in {KEEP}: {} or {}",
-                        alias.mount_accessor, self.aliases[index].id, alias.id
-                    )));
-                }
-                self.aliases.remove(index);
+/// Takes over another entity's aliases and IDs, but not its policies. `keep` selects the alias where both
+/// have one at the same mount.
+fn absorb(entity: &mut Entity, other: &Entity, keep: &[String]) -> Result<(), OperationError> {
+    for alias in &other.aliases {
+        if let Some(index) = entity
+            .aliases
+            .iter()
+            .position(|existing_alias| existing_alias.mount_accessor == alias.mount_accessor)
+        {
+            if keep.contains(&entity.aliases[index].id) {
+                continue;
             }
-            let mut moved_alias = Alias::clone(alias);
-            moved_alias.merged_from.push(other.id.clone());
-            self.aliases.push(moved_alias);
+            if !keep.contains(&alias.id) {
+                return Err(OperationError::Invalid(format!(
+                    "both entities have an alias of the mount {}: merge one entity at a time, and name the alias to \
+                         keep in {KEEP}: {} or {}",
+                    alias.mount_accessor, entity.aliases[index].id, alias.id
+                )));
+            }
+            entity.aliases.remove(index);
         }
-        self.merged.extend(other.merged.iter().cloned());
-        self.merged.push(other.id.clone());
-        Ok(())
+        let mut moved_alias = Alias::clone(alias);
+        moved_alias.merged_from.push(other.id.clone());
+        entity.aliases.push(moved_alias);
     }
+    entity.merged.extend(other.merged.iter().cloned());
+    entity.merged.push(other.id.clone());
+    Ok(())
 }
 
 #[cfg(test)]
@@ -146,7 +144,7 @@ mod tests {
     fn merged(keep: &[&str]) -> Result<Vec<String>, OperationError> {
         let keep: Vec<String> = keep.iter().map(|&id| id.to_owned()).collect();
         let mut to = entity("to", &["m1", "m2"]);
-        to.absorb(&entity("from", &["m2", "m3"]), &keep)?;
+        absorb(&mut to, &entity("from", &["m2", "m3"]), &keep)?;
         assert_eq!(to.merged, ["from"]);
         Ok(to.aliases.into_iter().map(|alias| alias.id).collect())
     }

@@ -31,6 +31,7 @@ pub(crate) mod renewal_secret;
 mod role_listing;
 mod user_search;
 
+pub use crate::errors::into_operation_error;
 pub use issue::{issue, issue_with_secret, reject_login};
 pub use parameters::{DeprecatedField, TokenParameters};
 pub use recheck::{Recheck, RecheckFuture, Rechecked};
@@ -39,8 +40,7 @@ pub use renewal::{Renewal, RenewalFuture, renewal_limits};
 pub use role_listing::{MappingKind, RoleListing, RolePolicies, RolesFuture};
 pub use user_search::list_users;
 
-use super::{errors::VaultError, fields::Fields};
-use conclave_service::operations::OperationError;
+use super::fields::Fields;
 use conclave_types::credential;
 use std::collections::BTreeMap;
 
@@ -70,13 +70,4 @@ pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
         .flatten()
         .filter(|value| !value.is_empty())?;
     Some(credential::trim(&value).to_owned())
-}
-
-/// Converts an error for use inside a change of records, where only the service layer's errors can be
-/// returned.
-pub fn into_operation_error(error: VaultError) -> OperationError {
-    match error {
-        VaultError::Operation(error) => error,
-        other => OperationError::Invalid(other.message()),
-    }
 }

@@ -18,7 +18,6 @@ use super::{
 use admitted::NativeToken;
 use conclave_api::{
     AppState,
-    admission::CallerAdmissionError,
     token_auth::{Credential, TokenAuthenticator, TokenError, TokenScope},
 };
 use conclave_cluster::model::Action;
@@ -40,9 +39,6 @@ pub const AUDIT_PATH: &str = "sys/conclave/audit";
 /// `update` on exactly this path of the root namespace grants `operate`.
 pub const OPERATE_PATH: &str = "sys/conclave/operate";
 
-const INVALID_TOKEN: &str = "access denied: the token is unknown, expired or revoked";
-const UNUSABLE_TOKEN: &str =
-    "access denied: the token is bound to other addresses, or is the root token of a child namespace";
 /// A spent use lets a request outlive its token, so a revocation could not close the stream.
 const LIMITED_USES: &str = "access denied: a token with a limited number of uses cannot open a stream";
 /// The routes by which the console finds out who is logged in and what they can see. They need no permission, so a
@@ -141,18 +137,6 @@ impl TokenAuthenticator for NativeTokens {
         scope: TokenScope,
     ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>> {
         Box::pin(self.admit_token(app, parts, api, action, scope))
-    }
-}
-
-impl From<VaultError> for TokenError {
-    fn from(error: VaultError) -> Self {
-        match error {
-            VaultError::NotAdmitted(CallerAdmissionError::Unidentified) => Self::Rejected(UNUSABLE_TOKEN),
-            VaultError::SessionEnded => Self::SessionEnded,
-            VaultError::NotAdmitted(error) => Self::NotAdmitted(error),
-            VaultError::Operation(error) => Self::NotAdmitted(CallerAdmissionError::Limited(error)),
-            _ => Self::Rejected(INVALID_TOKEN),
-        }
     }
 }
 

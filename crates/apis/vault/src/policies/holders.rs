@@ -3,7 +3,7 @@
 //! Any token may ask. A record is examined only if the caller may both list and read it at its own route, so the response
 //! reveals nothing new. The others are reported as unknown, whether or not they have the policy.
 
-use super::normalize_name;
+use super::normalize_policy_name;
 use crate::{
     call::Call,
     envelope,
@@ -41,7 +41,7 @@ pub(super) fn route() -> (&'static str, RouteSpec) {
 }
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
-    let policy = normalize_name(name.as_str());
+    let policy = normalize_policy_name(name.as_str());
     if policy.len() > super::NAME_BYTES_MAX || policy.contains(char::is_control) {
         return Err(VaultError::field("name", "no policy can have this name"));
     }

@@ -1,17 +1,11 @@
 //! The routes for ACL policies, at `sys/policies/acl` and at the legacy path `sys/policy`. A policy's text
 //! reads back exactly as it was written.
 
-mod acl_cache;
-mod evaluation;
 mod holders;
-mod outline;
-pub(crate) mod separate;
-mod stored;
-mod token_acl;
-mod validation;
 mod write_request;
 
 pub(crate) use acl_cache::AclCache;
+pub(crate) use conclave_vault_permissions::policies::separate;
 pub(crate) use token_acl::acl_with_cache;
 pub(crate) use validation::{knows_mount, mount_warnings, unchecked_rules, validate};
 
@@ -26,7 +20,7 @@ use crate::{
     envelope,
     errors::{VaultError, invalid},
     fields::Fields,
-    paths::PathParameter,
+    paths::{PathParameter, normalize_policy_name},
     routes::RouteSpec,
     times,
 };
@@ -38,6 +32,7 @@ use conclave_service::{
     mounts::Namespace,
     operations::{Caller, OperationError},
 };
+use conclave_vault_permissions::policies::{acl_cache, evaluation, outline, stored, token_acl, validation};
 use conclave_vault_policy::Policy;
 use serde::Serialize;
 use std::sync::Arc;
@@ -148,7 +143,7 @@ pub(super) async fn patch(call: Call, path: PathParameter, body: Body) -> Result
 }
 
 pub(super) async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
-    let name = normalize_name(path.as_str());
+    let name = normalize_policy_name(path.as_str());
     match name.as_str() {
         ROOT | RESPONSE_WRAPPING => return Err(invalid(format!("cannot delete {name:?} policy"))),
         DEFAULT => return Err(invalid("cannot delete default policy")),
@@ -177,7 +172,7 @@ pub(crate) fn describe_policy(
     name: &str,
 ) -> Result<Option<PolicyDescription>, OperationError> {
     let mut policy = PolicyDescription::default();
-    policy.name = normalize_name(name);
+    policy.name = normalize_policy_name(name);
     if policy.name != ROOT {
         let Some(stored_policy) = stored::find(records, &policy.name, stored::expiry_clock_ms(app))? else {
             return Ok(None);
@@ -216,7 +211,7 @@ impl PolicyRoute {
     }
 
     async fn read(self, call: &Call, name: &str) -> Result<ApiResponse, VaultError> {
-        let name = normalize_name(name);
+        let name = normalize_policy_name(name);
         let description = format!("{} {name}", StoredPolicy::KIND);
         let (operations, home) = (&call.app.operations, call.namespace_path());
         let records = operations
@@ -293,13 +288,8 @@ async fn upsert(
         .await
 }
 
-/// Lowercases and trims a policy name. Requests are authorized for this normalized name.
-pub(super) fn normalize_name(name: &str) -> String {
-    name.to_lowercase().trim().to_owned()
-}
-
 fn name_to_write(raw_name: &str, warnings: &mut Vec<String>) -> Result<String, VaultError> {
-    let name = normalize_name(raw_name);
+    let name = normalize_policy_name(raw_name);
     if name.is_empty() {
         return Err(invalid("policy name must be provided in the URL"));
     }

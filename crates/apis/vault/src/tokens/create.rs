@@ -2,11 +2,11 @@
 //! (`create/ROLE`).
 
 use super::{
-    MountTtls,
+    Auth, MountTtls,
     new_token::{self, FIELDS, TokenOrigin, new_token},
     role::TokenRole,
     roles,
-    views::{Auth, identity_policies},
+    views::identity_policies,
 };
 use crate::{
     body::Body,

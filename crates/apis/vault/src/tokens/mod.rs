@@ -34,11 +34,12 @@ mod target_token;
 mod views;
 
 pub use any_token::{AnyToken, revoke_lease};
+pub(super) use conclave_vault_wire::auth::Auth;
 pub use lifetime::TtlSettings;
 pub(super) use mount_ttls::current_mount;
 pub use mount_ttls::{MAX as MAX_TTL, MountTtls};
 pub(super) use policies::normalize_policies as cleaned_policies;
-pub(super) use views::{Auth, identity_policies};
+pub(super) use views::identity_policies;
 
 use crate::{
     backend::{AuthMethod, Backend},

@@ -1,9 +1,9 @@
 //! The handlers that renew tokens, up to their maximum TTL.
 
 use super::{
-    MountTtls, TtlSettings,
+    Auth, MountTtls, TtlSettings,
     target_token::{find, require_token_field},
-    views::{Auth, identity_policies},
+    views::identity_policies,
 };
 use crate::{
     authenticate,

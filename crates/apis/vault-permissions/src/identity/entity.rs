@@ -1,0 +1,357 @@
+//! The stored form of an entity: one record under its ID, and small index records for its name, aliases and
+//! merged IDs.
+
+use conclave_api::AppState;
+use conclave_catalog::registry::{Draft, IndexedRecord, Page, Record, RecordLookup};
+use conclave_service::{
+    mounts::Engine,
+    operations::{OperationError, Operations},
+};
+use conclave_types::{audit_details, name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// The registry directory of entities and their index records.
+pub(super) const DIRECTORY: &str = "identity";
+
+/// A user or application, across all auth methods. Fields added later need a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entity {
+    /// Random and immutable.
+    pub id: String,
+    /// Unique in the namespace, ignoring case.
+    pub name: String,
+    pub metadata: BTreeMap<String, String>,
+    /// Policies that the entity's tokens have in addition to their own.
+    pub policies: Vec<String>,
+    /// The tokens of a disabled entity are denied everything.
+    pub is_disabled: bool,
+    /// The IDs of the entities that were merged into this one.
+    pub merged: Vec<String>,
+    /// At most one per auth mount.
+    pub aliases: Vec<Alias>,
+    /// Unix time in milliseconds, by a node's clock, like all times in this module.
+    pub made_ms: u64,
+    pub changed_ms: u64,
+}
+
+/// An entity's name at one auth mount.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Alias {
+    pub id: String,
+    pub mount_accessor: String,
+    pub name: String,
+    /// The metadata of the last login.
+    pub metadata: BTreeMap<String, String>,
+    /// The group names that the auth method reported at the last login.
+    pub groups: BTreeSet<String>,
+    /// Metadata set by administrators or by the role.
+    pub custom_metadata: BTreeMap<String, String>,
+    /// The keys of `custom_metadata` that the last login took from its role. The next login replaces them.
+    pub role_metadata_keys: BTreeSet<String>,
+    /// The IDs of the entities that it belonged to before merges.
+    pub merged_from: Vec<String>,
+    pub made_ms: u64,
+    pub changed_ms: u64,
+}
+
+impl Record for Entity {
+    const KIND: &'static str = "vault entity";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+/// Entities are indexed by the groups that their last logins reported.
+impl IndexedRecord for Entity {
+    const FOLDER: &'static str = DIRECTORY;
+
+    fn index_keys(&self) -> Vec<String> {
+        let keys = self.aliases.iter().flat_map(|alias| {
+            let groups = alias.groups.iter();
+            groups.map(move |group| reported_group_key(&alias.mount_accessor, group))
+        });
+        keys.collect()
+    }
+}
+
+fn reported_group_key(mount_accessor: &str, group: &str) -> String {
+    format!("{mount_accessor}/{}", fold_case(group))
+}
+
+/// The IDs of up to `limit` entities whose last login at a mount reported a group, in this node's applied state.
+pub async fn ids_in_reported_group(
+    app: &AppState,
+    home: &NamespacePath,
+    mount_accessor: &str,
+    group: &str,
+    limit: usize,
+) -> Result<Vec<String>, OperationError> {
+    let (registry, key) = (
+        app.operations.registry(),
+        reported_group_key(mount_accessor, group),
+    );
+    let names = registry
+        .names_with_key::<Entity>(home, &key, limit, app.deadline())
+        .await?;
+    let ids = names.iter().filter_map(|name| name.split_once('/'));
+    Ok(ids.map(|(_, id)| id.to_owned()).collect())
+}
+
+/// A key by which an entity is looked up.
+#[derive(Clone, Copy)]
+pub enum EntityKey<'a> {
+    Id(&'a str),
+    /// The ID of an entity that was merged into it.
+    FormerId(&'a str),
+    Name(&'a str),
+    AliasId(&'a str),
+    Alias {
+        mount_accessor: &'a str,
+        name: &'a str,
+    },
+}
+
+impl EntityKey<'_> {
+    /// The name of the entity's record, or of the index record that points to it.
+    fn path(self) -> String {
+        match self {
+            Self::Id(id) => format!("{DIRECTORY}/{id}"),
+            Self::FormerId(id) => format!("{DIRECTORY}/former/{id}"),
+            Self::Name(name) => format!("{DIRECTORY}/name/{}", fold_case(name)),
+            Self::AliasId(id) => format!("{DIRECTORY}/alias-id/{id}"),
+            Self::Alias { mount_accessor, name } => {
+                format!("{DIRECTORY}/alias/{mount_accessor}/{}", fold_case(name))
+            }
+        }
+    }
+
+    /// Describes a lookup by this key for the audit log.
+    pub fn audit_description(self) -> String {
+        let path = self.path();
+        match self {
+            Self::Id(_) => format!("{} {path}", Entity::KIND),
+            _ => format!("{} {}", EntityIndex::KIND, EntityIndex::audit_name(&path)),
+        }
+    }
+}
+
+/// An alias name as the audit log shows it. AppRole's alias name is the role ID, which can be a whole credential.
+///
+/// It is left out rather than hashed, because a role ID that an operator chose could be guessed from its hash.
+pub fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
+    let engine = mount_accessor
+        .strip_prefix("auth_")
+        .and_then(|rest| rest.split('_').next());
+    if engine == Some(Engine::Approle.name()) {
+        "(redacted)"
+    } else {
+        name
+    }
+}
+
+/// Folds case, because names are case-insensitive.
+pub(super) fn fold_case(name: &str) -> String {
+    name.to_lowercase()
+}
+
+/// An index record that points to an entity's ID.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct EntityIndex {
+    entity: String,
+}
+
+impl Record for EntityIndex {
+    const KIND: &'static str = audit_details::ENTITY_INDEX;
+    const ARE_MANY: bool = true;
+
+    fn audit_name(name: &str) -> Cow<'_, str> {
+        match name.splitn(4, '/').collect::<Vec<_>>()[..] {
+            [DIRECTORY, "alias", accessor, alias] => {
+                format!("{DIRECTORY}/alias/{accessor}/{}", audit_alias(accessor, alias)).into()
+            }
+            _ => name.into(),
+        }
+    }
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    serde_json::from_slice(bytes).ok()
+}
+
+/// Reads an entity by ID from this node's applied state, with a precondition that it is unchanged.
+pub(super) async fn read_with_precondition(
+    app: &AppState,
+    home: &NamespacePath,
+    id: &str,
+    deadline: Instant,
+) -> Result<RecordLookup<Entity>, OperationError> {
+    let registry = app.operations.registry();
+    Ok(registry.lookup(home, &EntityKey::Id(id).path(), deadline).await?)
+}
+
+/// Finds an entity in this node's applied state.
+pub async fn find(
+    app: &AppState,
+    home: &NamespacePath,
+    key: EntityKey<'_>,
+    deadline: Instant,
+) -> Result<Option<Arc<Entity>>, OperationError> {
+    if let EntityKey::Id(id) = key {
+        return Ok(read_with_precondition(app, home, id, deadline).await?.record);
+    }
+    let registry = app.operations.registry();
+    let lookup = registry
+        .lookup::<EntityIndex>(home, &key.path(), deadline)
+        .await?;
+    match lookup.record {
+        Some(index) => Ok(read_with_precondition(app, home, &index.entity, deadline)
+            .await?
+            .record),
+        None => Ok(None),
+    }
+}
+
+/// The IDs under which the audit log knows an entity: its own, then those that were merged into it. `text` is any of
+/// them, or its name. Empty if there is no such entity in this node's applied state.
+pub async fn audited_ids(
+    operations: Arc<Operations>,
+    home: NamespacePath,
+    text: String,
+    deadline: Instant,
+) -> Result<Vec<String>, OperationError> {
+    let registry = operations.registry();
+    let mut ids = vec![text.clone()];
+    for key in [EntityKey::FormerId(&text), EntityKey::Name(&text)] {
+        let index = registry
+            .lookup::<EntityIndex>(&home, &key.path(), deadline)
+            .await?;
+        ids.extend(index.record.map(|index| index.entity.clone()));
+    }
+    for id in &ids {
+        let lookup = registry
+            .lookup::<Entity>(&home, &EntityKey::Id(id).path(), deadline)
+            .await?;
+        if let Some(entity) = lookup.record {
+            return Ok([&entity.id].into_iter().chain(&entity.merged).cloned().collect());
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Like [`find`], within a change.
+pub fn find_in_draft(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    key: EntityKey<'_>,
+) -> Result<Option<Arc<Entity>>, OperationError> {
+    if let EntityKey::Id(_) = key {
+        return Ok(draft.get(home, &key.path())?);
+    }
+    match draft.get::<EntityIndex>(home, &key.path())? {
+        Some(index) => Ok(draft.get(home, &EntityKey::Id(&index.entity).path())?),
+        None => Ok(None),
+    }
+}
+
+/// Creates, replaces or deletes an entity together with its index records.
+pub fn replace(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    before: Option<&Entity>,
+    after: Option<&Entity>,
+) -> Result<(), OperationError> {
+    let (old, new) = (index_keys(before), index_keys(after));
+    for key in old.difference(&new) {
+        draft.delete::<EntityIndex>(home, key)?;
+    }
+    if let Some(after) = after {
+        for key in new.difference(&old) {
+            if draft.get::<EntityIndex>(home, key)?.is_some() {
+                let reason = "another entity has the same name or alias".to_owned();
+                return Err(OperationError::Invalid(reason));
+            }
+            let entity = after.id.clone();
+            draft.put(home, key, &EntityIndex { entity })?;
+        }
+        draft.put(home, &EntityKey::Id(&after.id).path(), after)?;
+    } else if let Some(before) = before {
+        draft.delete::<Entity>(home, &EntityKey::Id(&before.id).path())?;
+    }
+    Ok(())
+}
+
+/// Deletes an entity that does not exist, so that the attempt is audited.
+pub fn audit_absent(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    key: EntityKey<'_>,
+) -> Result<(), OperationError> {
+    match key {
+        EntityKey::Id(_) => draft.delete::<Entity>(home, &key.path())?,
+        _ => draft.delete::<EntityIndex>(home, &key.path())?,
+    }
+    Ok(())
+}
+
+/// The names of an entity's index records.
+fn index_keys(entity: Option<&Entity>) -> BTreeSet<String> {
+    let Some(entity) = entity else {
+        return BTreeSet::new();
+    };
+    let former_ids = entity.merged.iter().map(|id| EntityKey::FormerId(id));
+    let aliases = entity.aliases.iter().flat_map(|alias| {
+        let by_name = EntityKey::Alias {
+            mount_accessor: &alias.mount_accessor,
+            name: &alias.name,
+        };
+        [EntityKey::AliasId(&alias.id), by_name]
+    });
+    let keys = former_ids.chain(aliases).chain([EntityKey::Name(&entity.name)]);
+    keys.map(EntityKey::path).collect()
+}
+
+/// Counts a namespace's entities in this node's applied state.
+pub async fn count(app: &AppState, home: &NamespacePath, deadline: Instant) -> Result<usize, OperationError> {
+    let page_future = page(app, home, None, usize::MAX, |_| Some(()), deadline);
+    Ok(page_future.await?.picked.len())
+}
+
+/// Maps a page of a namespace's entities with `pick`. It reads this node's applied state, in an arbitrary but
+/// stable order.
+pub async fn page<T: Send + 'static>(
+    app: &AppState,
+    home: &NamespacePath,
+    after: Option<&str>,
+    limit: usize,
+    pick: impl Fn(Arc<Entity>) -> Option<T> + Send + Sync + 'static,
+    deadline: Instant,
+) -> Result<Page<T>, OperationError> {
+    let after = after.map(|id| EntityKey::Id(id).path());
+    let registry = app.operations.registry();
+    let pick = move |_: &str, entity| pick(entity);
+    let page = registry.page::<Entity, _>(home, DIRECTORY, after.as_deref(), limit, pick, deadline);
+    Ok(page.await?)
+}

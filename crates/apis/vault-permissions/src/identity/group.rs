@@ -1,0 +1,330 @@
+//! The stored form of a group, and the index of group membership. Groups are few, so every node keeps them in
+//! memory.
+
+use super::entity::{Entity, fold_case, read};
+use conclave_catalog::registry::{CorruptRecordError, Draft, Record, Records};
+use conclave_service::{mounts::random_uuid, operations::OperationError};
+use conclave_types::{audit_details, name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+use zeroize::Zeroizing;
+
+/// A group of entities and other groups. Fields added later need a default.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Group {
+    /// Random and immutable.
+    pub id: String,
+    /// Unique in the namespace, ignoring case.
+    pub name: String,
+    /// An external group's members are reported by logins. An internal group lists its members here.
+    pub is_external: bool,
+    pub metadata: BTreeMap<String, String>,
+    pub policies: Vec<String>,
+    pub entities: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+    pub alias: Option<GroupAlias>,
+    pub made_ms: u64,
+    pub changed_ms: u64,
+    /// The number of changes, served as `modify_index`.
+    pub changes: u64,
+}
+
+/// An external group's name at one auth mount.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupAlias {
+    pub id: String,
+    pub mount_accessor: String,
+    pub name: String,
+    pub made_ms: u64,
+    pub changed_ms: u64,
+}
+
+impl Group {
+    /// A group with a generated name.
+    pub fn new(now_ms: u64) -> Self {
+        Self {
+            id: random_uuid(),
+            name: format!("group_{}", &random_uuid()[..18]),
+            made_ms: now_ms,
+            changed_ms: now_ms,
+            ..Self::default()
+        }
+    }
+
+    /// A copy with its modification time and counter advanced.
+    pub fn touched(&self, now_ms: u64) -> Self {
+        Self {
+            changed_ms: now_ms,
+            changes: self.changes + 1,
+            ..self.clone()
+        }
+    }
+}
+
+impl Record for Group {
+    const KIND: &'static str = "vault group";
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+/// A counter that is written with every group, so that one precondition can cover all groups.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct GroupChangeCount(u64);
+
+impl GroupChangeCount {
+    /// The name of the only record of this kind.
+    pub(super) const NAME: &'static str = "all";
+}
+
+impl Record for GroupChangeCount {
+    const KIND: &'static str = audit_details::GROUP_COUNTER;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        read(bytes)
+    }
+}
+
+/// The groups of a namespace as of one log index.
+#[derive(Default)]
+pub struct Groups {
+    /// Unique in this process, so that values computed from the groups can tell when they are outdated.
+    pub(super) generation: u64,
+    by_id: BTreeMap<String, Arc<Group>>,
+    by_name: HashMap<String, String>,
+    by_alias: HashMap<(String, String), String>,
+    by_alias_id: HashMap<String, String>,
+    /// Maps the ID of an entity or group to the groups that list it as a member.
+    parent_ids: HashMap<String, Vec<String>>,
+}
+
+impl Groups {
+    /// Builds the index for these records, or returns the cached one.
+    pub fn load(records: &Records) -> Result<Arc<Self>, CorruptRecordError> {
+        static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
+        records.index_of(&[Group::KIND], || {
+            let ids = records.names::<Group>();
+            let groups = ids.iter().filter_map(|id| records.get::<Group>(id).transpose());
+            Ok(Self {
+                generation: NEXT_GENERATION.fetch_add(1, Ordering::Relaxed),
+                ..groups.collect::<Result<Self, CorruptRecordError>>()?
+            })
+        })
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.by_id.values()
+    }
+
+    pub fn by_id(&self, id: &str) -> Option<&Arc<Group>> {
+        self.by_id.get(id)
+    }
+
+    pub fn by_name(&self, name: &str) -> Option<&Arc<Group>> {
+        self.by_id.get(self.by_name.get(&fold_case(name))?)
+    }
+
+    pub fn by_alias_id(&self, id: &str) -> Option<&Arc<Group>> {
+        self.by_id.get(self.by_alias_id.get(id)?)
+    }
+
+    pub fn by_alias(&self, mount_accessor: &str, name: &str) -> Option<&Arc<Group>> {
+        let alias = (mount_accessor.to_owned(), fold_case(name));
+        self.by_id.get(self.by_alias.get(&alias)?)
+    }
+
+    /// The groups that have a group as a member.
+    pub fn parents_of(&self, id: &str) -> impl Iterator<Item = &Arc<Group>> {
+        let parent_ids = self.parent_ids.get(id).into_iter().flatten();
+        parent_ids.filter_map(|id| self.by_id.get(id))
+    }
+
+    /// Returns an entity's direct groups (internal and external), then the groups that it inherits through
+    /// any number of parents.
+    pub fn memberships(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
+        let explicit_groups = self.parents_of(&entity.id);
+        let external_groups = entity.aliases.iter().flat_map(|alias| {
+            let groups = alias.groups.iter();
+            groups.filter_map(|name| self.by_alias(&alias.mount_accessor, name))
+        });
+        let direct: BTreeMap<&str, &Arc<Group>> = explicit_groups
+            .chain(external_groups)
+            .map(|group| (group.id.as_str(), group))
+            .collect();
+        let inherited_groups = self.ancestors_of(direct.keys().copied());
+        let inherited_groups = inherited_groups
+            .into_iter()
+            .filter(|(id, _)| !direct.contains_key(id));
+        [
+            direct.values().copied().collect(),
+            inherited_groups.map(|(_, group)| group).collect(),
+        ]
+    }
+
+    /// Whether these member groups would create a cycle.
+    pub fn would_form_cycle(&self, id: &str, members: &BTreeSet<String>) -> bool {
+        members.contains(id)
+            || self
+                .ancestors_of([id])
+                .keys()
+                .any(|ancestor_id| members.contains(*ancestor_id))
+    }
+
+    fn ancestors_of<'a>(
+        &'a self,
+        ids: impl IntoIterator<Item = &'a str>,
+    ) -> BTreeMap<&'a str, &'a Arc<Group>> {
+        let (mut ancestors, mut open) = (BTreeMap::new(), Vec::from_iter(ids));
+        while let Some(id) = open.pop() {
+            for group in self.parents_of(id) {
+                if ancestors.insert(group.id.as_str(), group).is_none() {
+                    open.push(&group.id);
+                }
+            }
+        }
+        ancestors
+    }
+}
+
+impl FromIterator<Arc<Group>> for Groups {
+    fn from_iter<T: IntoIterator<Item = Arc<Group>>>(groups: T) -> Self {
+        let mut index = Self::default();
+        for group in groups {
+            let id = || group.id.clone();
+            index.by_name.insert(fold_case(&group.name), id());
+            if let Some(alias) = &group.alias {
+                let name = (alias.mount_accessor.clone(), fold_case(&alias.name));
+                index.by_alias.insert(name, id());
+                index.by_alias_id.insert(alias.id.clone(), id());
+            }
+            for member in group.entities.iter().chain(&group.groups) {
+                index.parent_ids.entry(member.clone()).or_default().push(id());
+            }
+            index.by_id.insert(id(), group);
+        }
+        index
+    }
+}
+
+/// Creates, replaces or deletes a group.
+pub fn replace(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    id: &str,
+    group: Option<&Group>,
+) -> Result<(), OperationError> {
+    match group {
+        Some(group) => draft.put(home, id, group)?,
+        None => draft.delete::<Group>(home, id)?,
+    }
+    let changes = draft.get::<GroupChangeCount>(home, GroupChangeCount::NAME)?;
+    let changes = changes.map_or(0, |changes| changes.0);
+    draft.put(home, GroupChangeCount::NAME, &GroupChangeCount(changes + 1))?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::entity::Alias, *};
+
+    fn group(id: &str, entities: &[&str], groups: &[&str]) -> Arc<Group> {
+        let owned = |ids: &[&str]| ids.iter().map(|&id| id.to_owned()).collect();
+        Arc::new(Group {
+            id: id.to_owned(),
+            name: format!("Name of {id}"),
+            entities: owned(entities),
+            groups: owned(groups),
+            ..Group::default()
+        })
+    }
+
+    fn ids(groups: &[&Arc<Group>]) -> Vec<String> {
+        groups.iter().map(|group| group.id.clone()).collect()
+    }
+
+    #[test]
+    fn an_entity_inherits_parent_groups() {
+        let external = Group {
+            is_external: true,
+            alias: Some(GroupAlias {
+                mount_accessor: "auth_jwt_1".to_owned(),
+                name: "Devs".to_owned(),
+                ..GroupAlias::default()
+            }),
+            ..(*group("g5", &[], &[])).clone()
+        };
+        let groups = Groups::from_iter([
+            group("g1", &["ada"], &[]),
+            group("g2", &["eve"], &["g1", "g5"]),
+            group("g3", &["ada"], &["g2"]),
+            group("g4", &["eve"], &[]),
+            Arc::new(external),
+        ]);
+        let mut ada = Entity {
+            id: "ada".to_owned(),
+            ..Entity::default()
+        };
+        let [direct, inherited] = groups.memberships(&ada);
+        assert_eq!(
+            (ids(&direct), ids(&inherited)),
+            (vec!["g1".into(), "g3".into()], vec!["g2".into()])
+        );
+        // A group name counts only for the mount that reported it.
+        for (mount_accessor, is_in) in [("auth_jwt_1", true), ("auth_jwt_2", false)] {
+            ada.aliases = vec![Alias {
+                mount_accessor: mount_accessor.to_owned(),
+                groups: ["devs".to_owned(), "unknown".to_owned()].into(),
+                ..Alias::default()
+            }];
+            assert_eq!(
+                ids(&groups.memberships(&ada)[0]).contains(&"g5".to_owned()),
+                is_in
+            );
+        }
+        assert_eq!(
+            groups.by_name("NAME OF G4").map(|group| group.id.as_str()),
+            Some("g4")
+        );
+    }
+
+    #[test]
+    fn group_cycles_are_detected() {
+        let groups = Groups::from_iter([
+            group("a", &[], &["b"]),
+            group("b", &[], &["c"]),
+            group("c", &[], &[]),
+            group("d", &[], &[]),
+        ]);
+        for (id, member, would) in [
+            ("c", "a", true),
+            ("c", "b", true),
+            ("c", "c", true),
+            ("c", "d", false),
+            ("a", "c", false),
+            ("new", "a", false),
+        ] {
+            assert_eq!(
+                groups.would_form_cycle(id, &[member.to_owned()].into()),
+                would,
+                "{id} {member}"
+            );
+        }
+    }
+}

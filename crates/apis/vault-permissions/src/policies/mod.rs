@@ -1,0 +1,16 @@
+//! The stored policies, and the ACLs that are built from them.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `stored` | the stored and built-in policies |
+//! | `token_acl`, `acl_cache` | a token's ACL |
+//! | `separate` | one ACL for each policy, for the `access` report |
+//! | `validation`, `evaluation`, `outline` | check, evaluate and summarize a policy's text |
+
+pub mod acl_cache;
+pub mod evaluation;
+pub mod outline;
+pub mod separate;
+pub mod stored;
+pub mod token_acl;
+pub mod validation;
