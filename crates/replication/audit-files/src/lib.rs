@@ -1,5 +1,5 @@
 //! The immutable files that store the audit log: their names, formats, writers and readers. Blocks and rows
-//! are opaque bytes here; `conclave-state-machine` gives them their meaning.
+//! are opaque bytes here; `conclave-audit-segments` gives them their meaning.
 //!
 //! Every replica writes its own files and compares their hashes, so **the bytes of a file must depend only on
 //! what was added to its writer**. Any change to them needs a new state machine version.

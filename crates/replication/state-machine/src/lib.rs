@@ -9,8 +9,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `apply` | applies a Raft entry to the state |
-//! | `state` | the RocksDB database that holds the state, with its digest and caches |
-//! | `audit` | the audit log's storage, queries and Merkle proofs |
+//! | `state` | the store, with its transactions, views and snapshots |
+//! | `audit` | the audit log's queries and Merkle proofs |
 //! | `backup` | the backup format, its writer and its reader |
 //! | `disaster_recovery` | restore from a backup, and recovery from a surviving node |
 //!
@@ -27,7 +27,8 @@
 //! | rules | the state machine version |
 //! | audit record | an audit entry |
 //!
-//! May depend on `conclave-state-types`, `conclave-audit-files` and the crates below them, and on no cipher for data.
+//! May depend on `conclave-audit-segments`, `conclave-state-database` and the crates below them, and on no
+//! cipher for data.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 

@@ -1,11 +1,12 @@
-//! This crate's metrics: names, units and help texts. No label names a secret or a person.
+//! The state machine's metrics: names, units and help texts. No label names a secret or a person.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge};
 
-pub const STATE_ROWS_READ: &str = "conclave_state_rows_read_total";
+pub use conclave_audit_segments::AUDIT_FILE_WAITS;
+pub use conclave_state_database::database::STATE_ROWS_READ;
+
 pub const AUDIT_FILES: &str = "conclave_audit_files";
 pub const AUDIT_FILE_BYTES: &str = "conclave_audit_file_bytes";
-pub const AUDIT_FILE_WAITS: &str = "conclave_audit_file_waits_total";
 
 /// Registers each metric's help text and unit with the installed recorder.
 pub fn describe() {

@@ -2,31 +2,8 @@
 
 use super::maintenance_limits::LEGACY_MAP_ROWS_PER_ENTRY;
 use crate::state::{Direction, KeyRange, Rows, Table, Transaction};
-use serde::{Deserialize, Serialize};
+use conclave_audit_segments::LegacyMapCursor;
 use std::{io, ops::ControlFlow};
-
-/// The progress of the deletion. The bytes are the start of the last deleted key, padded with zeros, so that a
-/// scan need not skip the deleted rows. The variants are stored: never reorder them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum LegacyMapCursor {
-    /// In [`Table::PlaceTree`].
-    Branches([u8; 8]),
-    /// In [`Table::ChangedPlace`].
-    OutdatedNameKeys([u8; 8]),
-    Done,
-}
-
-impl Default for LegacyMapCursor {
-    fn default() -> Self {
-        Self::Branches([0; 8])
-    }
-}
-
-impl LegacyMapCursor {
-    pub(crate) fn is_done(self) -> bool {
-        self == Self::Done
-    }
-}
 
 /// Deletes the next rows, and returns where to continue.
 pub(super) fn delete_portion(

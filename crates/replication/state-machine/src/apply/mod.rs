@@ -89,7 +89,6 @@ pub(crate) use audit_pruning::{oldest_block_index, oldest_expiring_block};
 pub(crate) use audit_segments::segments_due_ms;
 pub use cluster::{min_version_of_command, min_version_of_operation};
 pub use command::{DESCRIPTION_BYTES_MAX, IDENTITIES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
-pub(crate) use legacy_map::LegacyMapCursor;
 pub use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
 pub use response_limits::COMMAND_RESPONSE_BYTES_MAX;
 pub(crate) use response_limits::RunBudget;

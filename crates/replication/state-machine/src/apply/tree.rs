@@ -13,7 +13,7 @@ use super::{
 use crate::{
     audit::{
         AuditTree, HASH_BYTES, NameKeyLeaf, NameKeyPath, RETAINED_TILE, SavedRoots, TILE_HASHES, leaf_hash,
-        name_key_map, preimage,
+        preimage, stored_map,
     },
     command::{Command, StepResult},
     model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
@@ -203,7 +203,7 @@ pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io
         prune(machine, &mut tree)?;
     }
     if growth.keep_roots {
-        let map_root = name_key_map::root(&*machine.rows)?;
+        let map_root = stored_map::root(&*machine.rows)?;
         save_roots(machine, &mut tree, map_root)?;
     }
     machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
@@ -295,7 +295,7 @@ fn update_name_keys(
         machine.rows.delete(Table::ChangedPlace, &path.0);
     }
     tree.changed_places -= leaves.len() as u64;
-    name_key_map::write(machine.rows, &leaves)
+    stored_map::write(machine.rows, &leaves)
 }
 
 fn save_roots(

@@ -5,15 +5,13 @@
 //! list of identities is indexed under [`UNKNOWN_IDENTITY`], which every query includes. So a node that has
 //! not yet applied version 10 cannot write an entry that a query misses.
 
+use super::UNKNOWN_IDENTITY;
 use crate::{
     model::{AuditKey, NameHmac},
     state::{IDENTITIES_SINCE_KEY, Rows, StateView, Table, Transaction},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io};
-
-/// Stands for the identities of an audit entry whose stub has no list of them.
-pub(crate) const UNKNOWN_IDENTITY: NameHmac = NameHmac(*b"unknown-identity");
 
 /// The first byte of a key, for each kind of row.
 const POSITIONS_ROW: u8 = 0;

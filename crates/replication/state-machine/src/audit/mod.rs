@@ -8,36 +8,37 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `segments` | blocks, segments and chain heads, and the jobs that write their files |
+//! | `segments` | reads segments and chain heads from a view |
 //! | `query` | runs a filter against the legacy entries and the segments |
 //! | `legacy_query` | the part of a query that reads legacy entries |
 //! | `name_key_cursor` | the index of legacy entries by name key |
 //! | `identity_index` | the index of legacy entries by identity |
 //! | `lost` | the ranges of entries that an operator recorded as lost |
-//! | `leaf` | the published layout of a Merkle leaf |
 //! | `tree` | the Merkle tree over all audit entries, with roots and proofs |
-//! | `name_key_map` | the Merkle map from each name key to its last audit entry, with proofs |
+//! | `stored_map` | the Merkle map of name keys in rows, before state machine version 12 |
 //! | `roots` | the saved roots that an audit checkpoint signs |
 
 mod identity_index;
-mod leaf;
 mod legacy_query;
 mod lost;
 mod name_key_cursor;
-pub(crate) mod name_key_map;
 mod query;
 mod roots;
 pub(crate) mod segments;
+pub(crate) mod stored_map;
 mod tree;
 
 pub use conclave_audit_files::is_corrupt_file_error;
-pub use leaf::{PREIMAGE_BYTES, PrunedPreimage, leaf_hash, parse_preimage, preimage};
+pub use conclave_audit_segments::{
+    HASH_BYTES, NameKeyLeaf, NameKeyPath, NameKeyProof, PREIMAGE_BYTES, PrunedPreimage, leaf_hash,
+    parse_preimage, preimage,
+};
 pub use lost::{LostRange, lost_ranges};
-pub use name_key_map::{NameKeyLeaf, NameKeyPath, NameKeyProof};
 pub use roots::SavedRoots;
-pub use tree::{AuditTree, HASH_BYTES, TILE_HASHES, TILE_HEIGHT};
+pub use tree::{AuditTree, TILE_HASHES, TILE_HEIGHT};
 
-pub(crate) use identity_index::{IdentityList, PendingIdentities, UNKNOWN_IDENTITY};
+pub(crate) use conclave_audit_segments::{UNKNOWN_IDENTITY, name_key_map};
+pub(crate) use identity_index::{IdentityList, PendingIdentities};
 pub(crate) use lost::LOST_RANGES_KEY;
 pub(crate) use tree::RETAINED_TILE;
 

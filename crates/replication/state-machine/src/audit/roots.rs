@@ -1,6 +1,6 @@
 //! The roots of the audit log's Merkle tree and Merkle map, saved after one Raft entry.
 
-use super::tree::HASH_BYTES;
+use super::HASH_BYTES;
 use serde::{Deserialize, Serialize};
 
 /// The saved roots that an audit checkpoint signs.

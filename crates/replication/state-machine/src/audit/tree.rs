@@ -5,7 +5,10 @@
 //! leaves. These are the tiles of C2SP's tlog-tiles; the levels in between are computed. Pruning deletes the
 //! leaves before the tile of the first remaining audit entry, which no proof needs.
 
-use super::segments::{Block, query::position_from};
+use super::{
+    HASH_BYTES,
+    segments::{Block, query::position_from},
+};
 use crate::{
     model::AuditKey,
     state::{AuditTreeMeta, Direction, KeyRange, META_KEY, Meta, Rows, Table, keys},
@@ -14,8 +17,6 @@ use lru::LruCache;
 use std::{cell::RefCell, io, num::NonZeroUsize, ops::ControlFlow, rc::Rc, sync::Arc};
 use tlog_tiles::{Hash, HashReader, Tile};
 
-/// Bytes of a hash.
-pub const HASH_BYTES: usize = 32;
 /// Number of hashes in a full tile.
 pub const TILE_HASHES: u64 = 256;
 /// Replaces the level in the key of a leaf tile that is retained after its audit entries were pruned.

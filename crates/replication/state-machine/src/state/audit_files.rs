@@ -1,5 +1,5 @@
 //! The audit files in a state's directory: loads them at startup, links them into snapshots and reports their
-//! sizes. [`crate::audit::segments`] has the invariants.
+//! sizes. [`conclave_audit_segments`] has the invariants.
 
 #[cfg(test)]
 mod tests;
@@ -7,16 +7,15 @@ mod tests;
 use super::{database::Database, digest::DigestTerm, key_range::KeyRange, table::Table};
 use crate::{
     audit::segments::{
-        AuditDirectory, Block, Extent, Jobs, NameKeyRows, RetiredFiles, SEGMENTS_KEY, Scheduling, Segment,
-        SegmentRecord, SegmentSet, SegmentsMeta,
+        AuditDirectory, Block, Extent, Jobs, RetiredFiles, SEGMENTS_KEY, Scheduling, Segment, SegmentRecord,
+        SegmentSet, SegmentsMeta,
     },
     metric_definitions::{AUDIT_FILE_BYTES, AUDIT_FILES},
-    model::{NameKey, NameKeyRecord},
 };
 use conclave_audit_files::{
     FileId, FileKind, FileRecord, is_audit_file_name, is_corrupt_file_error, verify_file,
 };
-use conclave_raft::{codec, storage::database_metrics::report_file_storage};
+use conclave_raft::storage::database_metrics::report_file_storage;
 use metrics::gauge;
 use std::{collections::BTreeSet, fs, io, path::Path, sync::Arc};
 
@@ -213,18 +212,4 @@ fn delete_unnamed_files(directory: &Path, set: &SegmentSet) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-impl NameKeyRows for Database {
-    fn visit(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord) -> io::Result<()>) -> io::Result<()> {
-        let corrupt = |reason: &str| self.corruption_error(Table::Place, reason);
-        let mut cursor = self.scan_uncached(Table::Place, &KeyRange::default());
-        while let Some((key, row)) = cursor.next()? {
-            let key = key.try_into().map_err(|_| corrupt("a key is malformed"))?;
-            let (record, _) =
-                codec::decode_prefix::<NameKeyRecord>(row).map_err(|error| corrupt(&error.to_string()))?;
-            visit(NameKey::from_key(key), &record)?;
-        }
-        Ok(())
-    }
 }

@@ -1,6 +1,6 @@
 //! An upper bound of the disk space that the jobs of the audit log may still need for their files.
 
-use super::{rows::Rows, view::StateView};
+use super::{row_access::Rows, view::StateView};
 use crate::audit::segments::SegmentSet;
 
 /// A name key's rows in the heads file and in the pruned file (226 bytes), with their share of the

@@ -6,10 +6,7 @@
 //! yet, then an [`InlineSecret`] if the secret has one. The secret's own row is rewritten only when another
 //! field changes, so its copies of the inline fields can be stale.
 
-use super::{
-    rows::{Rows, VersionCount},
-    table::Table,
-};
+use super::{row_access::Rows, rows::VersionCount, table::Table};
 use crate::model::{
     AuditKey, NameHmac, NameKey, NameKeyRecord, NumberRanges, SecretId, SecretRecord, Version, VersionRecord,
 };

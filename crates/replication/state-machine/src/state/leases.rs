@@ -6,7 +6,8 @@
 use super::{
     key_range::{Direction, KeyRange},
     meta::{LEASES_KEY, LeaseMeta},
-    rows::{Rows, due_lease_of_key, lease_handle_key},
+    row_access::Rows,
+    rows::{due_lease_of_key, lease_handle_key},
     table::Table,
     view::StateView,
 };

@@ -1,22 +1,16 @@
-//! Storage of the state: one RocksDB database, whose key-value pairs are covered by the state digest, and
-//! the audit files that it names.
+//! Reads and writes the state: one RocksDB database (`conclave-state-database`), whose key-value pairs are covered
+//! by the state digest, and the audit files that it names.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `store` | the `StateMachine` that Raft applies entries to |
 //! | `view` | read-only snapshots of the state |
 //! | `transaction` | buffers the writes of apply until one batch commits them |
-//! | `table` | the column families |
-//! | `rows` | key encodings, and row types that are not in `model` |
-//! | `key_range` | key ranges and scan directions |
-//! | `meta` | the applied position, counters and settings |
-//! | `digest` | the multiset hash by which replicas are compared |
+//! | `row_access` | the reads that views and transactions share |
 //! | `parallel_scan` | computes the digest of a received snapshot |
 //! | `inline_secret` | the fields of a secret that are stored inline in its name key's row |
 //! | `caches` | the caches of apply: rows, the retry window, deferred deletions, digest terms and chain heads |
-//! | `active_versions` | the cache for polls, and for gets on nodes that send no response |
 //! | `version_terms` | the cache with which a put destroys an old version without reading it |
-//! | `moment` | the version of the state that a cached row is valid from |
 //! | `version_summaries` | bulk reads of versions, for listings and background scans |
 //! | `leases` | lease lookups and validity |
 //! | `next_expiry` | when the next time-driven maintenance is due |
@@ -24,41 +18,29 @@
 //! | `audit_files` | loads the audit log's files, and links them into snapshots |
 //! | `headroom` | the disk space that the audit files' jobs may need |
 //! | `offline_audit` | rebuilds the heads file of a stopped node, and records its audit files as lost |
-//! | `generation` | switches the database directory atomically |
-//! | `builder` | builds a database from a backup |
-//! | `retry` | confirms corruption with a second read |
-//! | `database` | RocksDB and its errors |
-//! | `options` | RocksDB's options |
 
-mod active_versions;
 mod audit_files;
-mod builder;
 mod caches;
-mod database;
 mod deferred_delete_index;
-mod digest;
-mod generation;
 mod headroom;
 mod inline_secret;
-mod key_range;
 mod leases;
-mod meta;
-mod moment;
 mod name_keys;
 mod next_expiry;
 mod offline_audit;
-mod options;
 mod parallel_scan;
-mod retry;
-mod row_cache;
-mod rows;
+mod row_access;
 mod store;
-mod table;
 mod transaction;
 mod version_summaries;
 mod version_terms;
 mod view;
 mod window_index;
+
+use conclave_state_database::{
+    active_versions, builder, database, digest, generation, key_range, meta, moment, options, retry,
+    row_cache, rows, table,
+};
 
 pub use crate::audit::{AuditFilter, AuditPage};
 pub use audit_files::REPAIR_REMEDY;
@@ -79,7 +61,7 @@ pub(crate) use builder::StateBuilder;
 pub(crate) use database::Cursor;
 #[cfg(test)]
 pub(crate) use database::ROWS_READ_BY_THREAD;
-pub(crate) use digest::{Digest, DigestTerm};
+pub(crate) use digest::Digest;
 pub(crate) use generation::copy;
 #[cfg(test)]
 pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
@@ -91,7 +73,8 @@ pub(crate) use meta::{
     LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
 pub(crate) use offline_audit::{record_loss, skip_unknown_heads};
-pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
+pub(crate) use row_access::Rows;
+pub(crate) use rows::{DeferredDelete, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;
 pub(crate) use view::applied;

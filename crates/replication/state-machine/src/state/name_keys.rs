@@ -2,7 +2,7 @@
 
 use super::{
     key_range::{Direction, KeyRange},
-    rows::Rows,
+    row_access::Rows,
     table::Table,
     view::StateView,
 };

@@ -4,7 +4,8 @@
 use super::{
     key_range::{Direction, KeyRange},
     meta::{AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, LEASES_KEY, LeaseMeta},
-    rows::{self, Rows, WindowRow},
+    row_access::Rows,
+    rows::{self, WindowRow},
     table::Table,
     view::StateView,
 };

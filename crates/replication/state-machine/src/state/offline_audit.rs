@@ -4,7 +4,7 @@
 use super::{
     audit_files::{file_records, load_blocks, stored_records},
     database::Database,
-    digest::{Digest, DigestTerm},
+    digest::{Digest, DigestTerm, RUNNING_DIGEST_KEY},
     generation,
     key_range::KeyRange,
     meta::{
@@ -12,7 +12,6 @@ use super::{
         META_KEY, Meta,
     },
     table::Table,
-    transaction::RUNNING_DIGEST_KEY,
     view::{StateView, stored_meta},
 };
 use crate::{

@@ -9,7 +9,7 @@ use super::{
     audit_files::{AuditFiles, link_files, named_files, verify_tables, with_remedy},
     caches::ApplyCaches,
     database::Database,
-    digest::Digest,
+    digest::{Digest, RUNNING_DIGEST_KEY},
     generation,
     meta::{
         AUDIT_TREE_KEY, AuditTreeMeta, LEASES_KEY, LeaseMeta, LogRename, MEMBERSHIP_KEY, Meta,
@@ -18,10 +18,10 @@ use super::{
     moment::Moment,
     parallel_scan,
     retry::retry_on_corruption,
+    row_access::Rows,
     row_cache::RowCache,
-    rows::Rows,
     table::Table,
-    transaction::{RUNNING_DIGEST_KEY, Transaction},
+    transaction::Transaction,
     view::{StateView, stored_meta},
 };
 use crate::{

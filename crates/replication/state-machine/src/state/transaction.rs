@@ -14,10 +14,11 @@ use super::{
     caches::ApplyCaches,
     database::Database,
     deferred_delete_index::DeferredDeleteIndex,
-    digest::{DIGEST_INTERVAL, Digest, DigestTerm, SAVED_DIGESTS_MAX},
+    digest::{DIGEST_INTERVAL, Digest, DigestTerm, RUNNING_DIGEST_KEY, SAVED_DIGESTS_MAX},
     key_range::{Direction, KeyRange},
     moment::Moment,
-    rows::{Row, Rows, WindowRow, window_key},
+    row_access::Rows,
+    rows::{Row, WindowRow, window_key},
     table::Table,
     window_index::WindowRowSummary,
 };
@@ -35,9 +36,6 @@ use std::{
     io,
     ops::{Bound, ControlFlow},
 };
-
-/// The key of the running digest in its table.
-pub(super) const RUNNING_DIGEST_KEY: &[u8] = b"running";
 
 /// Maximum overhead of a batch, and of each write in it: kind, table and two lengths.
 const WRITE_OVERHEAD_BYTES: usize = 16;

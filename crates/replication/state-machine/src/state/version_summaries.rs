@@ -5,7 +5,8 @@ use super::{
     database::Cursor,
     key_range::{Direction, KeyRange},
     moment::Moment,
-    rows::{self, Rows},
+    row_access::Rows,
+    rows::{self},
     table::Table,
     view::StateView,
 };

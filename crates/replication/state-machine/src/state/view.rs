@@ -3,7 +3,7 @@
 use super::{
     audit_files::load_segments,
     database::{Cursor, Database, count_row_read},
-    digest::{Digest, ScannedDigest},
+    digest::{Digest, RUNNING_DIGEST_KEY, ScannedDigest},
     generation,
     inline_secret::{self, NameKeyRow},
     key_range::{Direction, KeyRange},
@@ -15,10 +15,10 @@ use super::{
     moment::Moment,
     next_expiry,
     options::row_read_options,
+    row_access::Rows,
     row_cache::RowCache,
-    rows::{self, Row, Rows, StoredValue},
+    rows::{self, Row, StoredValue},
     table::Table,
-    transaction::RUNNING_DIGEST_KEY,
 };
 use crate::{
     audit::{
@@ -599,5 +599,12 @@ impl ScanThrottle {
             thread::sleep(ahead.min(Self::PAUSE_MAX));
         }
         true
+    }
+}
+
+#[cfg(test)]
+impl StateView {
+    pub(crate) fn active_versions(&self) -> &super::active_versions::ActiveVersions {
+        &self.row_cache().active_versions
     }
 }

@@ -13,15 +13,16 @@ use crate::{
         OutcomeKind, SecretRecord, SecretSettings, Tombstone, VersionRecord, VersionState,
     },
     state::{
-        AUDIT_KEYS_PER_ROW, AuditRetentionState, AuditTreeMeta, DeferredDelete, DigestTerm,
-        INLINE_SECRET_BYTES_MAX, InlineSecret, LeaseMeta, LogRename, Meta, NameKeyRow, RestorePoint,
-        StoredValue, Table, VersionCount, WindowOutcome, WindowRow,
+        AUDIT_KEYS_PER_ROW, AuditRetentionState, AuditTreeMeta, DeferredDelete, INLINE_SECRET_BYTES_MAX,
+        InlineSecret, LeaseMeta, LogRename, Meta, NameKeyRow, RestorePoint, StoredValue, Table, VersionCount,
+        WindowOutcome, WindowRow,
     },
 };
 use conclave_raft::{
     codec,
     identity::{ClusterId, RaftId},
 };
+use conclave_state_database::digest::DigestTerm;
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 

@@ -5,14 +5,11 @@
 //! of this can read many blocks: call it from a thread that may block.
 
 use super::{
-    Block, ChainHead, ChainHeads, HeadsFile, MapHashes, Segment,
-    heads::first_segment_after_heads,
-    map_hashes::{MapNode, bucket_of, path_prefixes},
-    merge::read_pruned,
-    name_key_index_key,
+    Block, ChainHead, ChainHeads, HeadsFile, MapHashes, MapNode, Segment, bucket_of,
+    first_segment_after_heads, name_key_index_key, path_prefixes, read_pruned,
 };
 use crate::{
-    audit::{NameKeyLeaf, NameKeyPath, NameKeyProof, PrunedPreimage, name_key_map, preimage},
+    audit::{NameKeyLeaf, NameKeyPath, NameKeyProof, PrunedPreimage, name_key_map, preimage, stored_map},
     model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
     state::{NameKeyRow, Rows, StateView, Table},
 };
@@ -111,10 +108,7 @@ fn last_entry(
 pub(crate) fn prove(view: &StateView, paths: &[NameKeyPath]) -> io::Result<Vec<NameKeyProof>> {
     let Some(file) = view.audit_segments().heads_file() else {
         // The stored map stays until the heads are imported, and any roots saved so far refer to it.
-        return paths
-            .iter()
-            .map(|path| name_key_map::prove(view, *path))
-            .collect();
+        return paths.iter().map(|path| stored_map::prove(view, *path)).collect();
     };
     let hashes = match view.map_hashes() {
         Some(hashes) => hashes.clone(),

@@ -11,6 +11,8 @@ use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+/// Bytes of a hash.
+pub const HASH_BYTES: usize = 32;
 /// Bytes of a leaf's preimage.
 pub const PREIMAGE_BYTES: usize = 194;
 
@@ -128,7 +130,7 @@ pub fn leaf_hash(preimage: &[u8]) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apply::tests::fixtures::{id, name_key, version};
+    use crate::fixtures::{id, name_key, version};
 
     #[test]
     fn leaf_hash_matches_rfc_9162() {

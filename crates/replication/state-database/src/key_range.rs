@@ -20,6 +20,7 @@ pub enum Direction {
 
 impl Direction {
     /// Which of two keys is visited first.
+    #[inline]
     pub fn compare(self, first: &[u8], other: &[u8]) -> cmp::Ordering {
         match self {
             Self::Ascending => first.cmp(other),

@@ -6,8 +6,8 @@ use super::{
     AuditDirectory, Block, Extent, HeadsFile, PendingJob, PrunedFile, Segment, SegmentRecord, SegmentsMeta,
     TableRecord,
 };
-use crate::state::DigestTerm;
 use conclave_audit_files::{AuditFile, SortedTable};
+use conclave_state_database::digest::DigestTerm;
 use std::{collections::VecDeque, io, sync::Arc};
 
 /// The audit segments of a state, oldest first: the adopted ones, the closed one and the open one. It is
@@ -27,7 +27,7 @@ pub struct SegmentSet {
 impl SegmentSet {
     /// Builds the set of a stored state, and checks that its files exist and have the right sizes. The caller
     /// has checked that the segments match `meta`.
-    pub(crate) fn load(
+    pub fn load(
         directory: &Arc<AuditDirectory>,
         meta: SegmentsMeta,
         records: &[SegmentRecord],
@@ -53,23 +53,29 @@ impl SegmentSet {
     }
 
     /// The stored description; `None` before state machine version 12.
-    pub(crate) fn meta(&self) -> Option<&SegmentsMeta> {
+    #[inline]
+    pub fn meta(&self) -> Option<&SegmentsMeta> {
         self.meta.as_ref()
     }
 
     /// Number of segments.
-    pub(crate) fn len(&self) -> usize {
+    #[expect(
+        clippy::len_without_is_empty,
+        reason = "callers only need the range of positions"
+    )]
+    #[inline]
+    pub fn len(&self) -> usize {
         self.adopted_segments.len() + self.in_memory().count()
     }
 
     /// The segment at a position below [`Self::len`].
-    pub(crate) fn get(&self, position: usize) -> Segment {
+    pub fn get(&self, position: usize) -> Segment {
         let segment = self.at(position);
         segment.expect("the position is below the length").clone()
     }
 
     /// The number of leading segments for which `is_before` holds, by binary search.
-    pub(crate) fn partition_point(&self, is_before: impl Fn(&Extent) -> bool) -> usize {
+    pub fn partition_point(&self, is_before: impl Fn(&Extent) -> bool) -> usize {
         let adopted_count = self
             .adopted_segments
             .partition_point(|segment| is_before(segment.extent()));
@@ -84,13 +90,13 @@ impl SegmentSet {
     }
 
     /// The extent of the lost segment that includes the Raft entry at `index`, if there is one.
-    pub(crate) fn lost_extent_at(&self, index: u64) -> Option<Extent> {
+    pub fn lost_extent_at(&self, index: u64) -> Option<Extent> {
         let segment = self.segment_at(index).filter(|segment| segment.is_lost());
         segment.map(|segment| *segment.extent())
     }
 
     /// The block of the Raft entry at `index`, if it has one that is not lost.
-    pub(crate) fn block_at(&self, index: u64) -> io::Result<Option<Arc<Block>>> {
+    pub fn block_at(&self, index: u64) -> io::Result<Option<Arc<Block>>> {
         let Some(segment) = self.segment_at(index).filter(|segment| !segment.is_lost()) else {
             return Ok(None);
         };
@@ -102,17 +108,18 @@ impl SegmentSet {
     }
 
     /// The heads file; `None` until the first one is adopted.
-    pub(crate) fn heads_file(&self) -> Option<&Arc<HeadsFile>> {
+    #[inline]
+    pub fn heads_file(&self) -> Option<&Arc<HeadsFile>> {
         self.heads.as_ref()
     }
 
     /// The pruned file; `None` until the first one is adopted.
-    pub(crate) fn pruned_file(&self) -> Option<&Arc<PrunedFile>> {
+    pub fn pruned_file(&self) -> Option<&Arc<PrunedFile>> {
         self.pruned_file.as_ref()
     }
 
     /// The files that the state names: the segments in order, then the heads file, then the pruned file.
-    pub(crate) fn files(&self) -> Vec<Arc<AuditFile>> {
+    pub fn files(&self) -> Vec<Arc<AuditFile>> {
         let segments = self.adopted_segments.iter().filter_map(Segment::file);
         let heads = self.heads.iter().map(|table| table.file());
         let pruned_file = self.pruned_file.iter().map(|table| table.file());
@@ -120,7 +127,7 @@ impl SegmentSet {
     }
 
     /// The segment whose file is being written.
-    pub(crate) fn closed(&self) -> Option<&Segment> {
+    pub fn closed(&self) -> Option<&Segment> {
         self.closed_segment.as_ref()
     }
 
@@ -156,7 +163,7 @@ impl SegmentSet {
 /// Changes, which a transaction mirrors in the rows. All but the first require that segments have begun.
 impl SegmentSet {
     /// Begins the segments, with a pending import of the chain heads.
-    pub(crate) fn begin(&mut self, first_leaf: u64, first_index: u64, due_ms: u64) {
+    pub fn begin(&mut self, first_leaf: u64, first_index: u64, due_ms: u64) {
         assert!(self.meta.is_none(), "segments begin only once");
         self.meta = Some(SegmentsMeta {
             first_leaf,
@@ -176,12 +183,12 @@ impl SegmentSet {
     }
 
     /// The description, for changes to the fields that describe no segment or file.
-    pub(crate) fn meta_mut(&mut self) -> &mut SegmentsMeta {
+    pub fn meta_mut(&mut self) -> &mut SegmentsMeta {
         self.meta.as_mut().expect("segments have begun")
     }
 
     /// Appends a block to the open segment, or opens one.
-    pub(crate) fn push_block(&mut self, block: Block, term: DigestTerm) {
+    pub fn push_block(&mut self, block: Block, term: DigestTerm) {
         match &mut self.open {
             Some(open) => open.push(block, term),
             None => self.open = Some(Segment::starting_with(block, term)),
@@ -190,7 +197,7 @@ impl SegmentSet {
     }
 
     /// Closes the open segment.
-    pub(crate) fn close_open(&mut self, due_ms: u64) {
+    pub fn close_open(&mut self, due_ms: u64) {
         assert!(
             self.closed_segment.is_none(),
             "the previous segment is adopted first"
@@ -202,14 +209,14 @@ impl SegmentSet {
     }
 
     /// Replaces the closed segment with its file.
-    pub(crate) fn adopt_closed(&mut self, directory: &Arc<AuditDirectory>, record: &SegmentRecord) {
+    pub fn adopt_closed(&mut self, directory: &Arc<AuditDirectory>, record: &SegmentRecord) {
         self.closed_segment = None;
         self.meta_mut().closed = None;
         Arc::make_mut(&mut self.adopted_segments).push_back(Segment::adopted(directory, record));
     }
 
     /// Ends the heads job with its result, and returns the file that this replaces.
-    pub(crate) fn adopt_heads(
+    pub fn adopt_heads(
         &mut self,
         directory: &AuditDirectory,
         table: TableRecord,
@@ -221,7 +228,7 @@ impl SegmentSet {
     }
 
     /// Like [`Self::adopt_heads`], for the pruned file.
-    pub(crate) fn adopt_pruned(
+    pub fn adopt_pruned(
         &mut self,
         directory: &AuditDirectory,
         table: TableRecord,
@@ -233,14 +240,14 @@ impl SegmentSet {
     }
 
     /// Removes the oldest adopted segment and returns it.
-    pub(crate) fn drop_oldest(&mut self) -> Segment {
+    pub fn drop_oldest(&mut self) -> Segment {
         let oldest = Arc::make_mut(&mut self.adopted_segments).pop_front();
         oldest.expect("a segment is adopted")
     }
 }
 
 /// Opens a heads file or a pruned file.
-pub(crate) fn open_table<const ROW: usize>(
+pub fn open_table<const ROW: usize>(
     directory: &AuditDirectory,
     table: TableRecord,
 ) -> io::Result<Arc<SortedTable<ROW>>> {

@@ -123,7 +123,7 @@ fn table_options(table: Option<Table>, cache: &Cache) -> Options {
 }
 
 /// The options for reading one row.
-pub(super) fn row_read_options(table: Table) -> ReadOptions {
+pub fn row_read_options(table: Table) -> ReadOptions {
     let mut options = ReadOptions::default();
     // The row cache takes the row, and the rest of its block is rarely read next.
     options.fill_cache(!SECRET_TABLES.contains(&table));
@@ -142,7 +142,7 @@ pub(super) fn memtable_filter_bytes(table: Table) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{
+    use crate::{
         database::Database,
         key_range::{Direction, KeyRange},
     };

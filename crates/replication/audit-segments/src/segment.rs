@@ -1,10 +1,10 @@
 //! [`Segment`], which reads consecutive blocks from a file or, until that is adopted, from memory.
 
 use super::{Block, Extent, SegmentRecord};
-use crate::state::DigestTerm;
 use conclave_audit_files::{
     AuditFile, BlockSummary, FileCache, FileRecord, IndexKey, IndexKind, SegmentReader,
 };
+use conclave_state_database::digest::DigestTerm;
 use lru::LruCache;
 use std::{
     collections::BTreeSet,
@@ -23,7 +23,7 @@ const BLOCK_CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The blocks of one extent. Cloning is cheap, and a clone never sees blocks that are added later.
 #[derive(Clone)]
-pub(crate) struct Segment {
+pub struct Segment {
     extent: Extent,
     source: Source,
 }
@@ -38,7 +38,7 @@ enum Source {
 
 impl Segment {
     /// A segment in memory with one block. `term` is the digest term of the block's row.
-    pub(crate) fn starting_with(block: Block, term: DigestTerm) -> Self {
+    pub fn starting_with(block: Block, term: DigestTerm) -> Self {
         Self {
             extent: Extent::of(&block.summary()),
             source: Source::Memory(Arc::new(MemoryBlocks {
@@ -49,7 +49,7 @@ impl Segment {
     }
 
     /// An adopted segment. Does no I/O.
-    pub(crate) fn adopted(directory: &Arc<AuditDirectory>, record: &SegmentRecord) -> Self {
+    pub fn adopted(directory: &Arc<AuditDirectory>, record: &SegmentRecord) -> Self {
         let source = record.stored_file().map_or(Source::Lost, |file| {
             Source::File(Arc::new(FileBlocks {
                 reader: SegmentReader::new(directory.file(file)),
@@ -65,7 +65,7 @@ impl Segment {
     }
 
     /// Appends a block to a segment in memory. Only the state's writer may call this, on its newest clone.
-    pub(crate) fn push(&mut self, block: Block, term: DigestTerm) {
+    pub fn push(&mut self, block: Block, term: DigestTerm) {
         let Source::Memory(memory) = &self.source else {
             unreachable!("an adopted segment does not grow");
         };
@@ -83,23 +83,23 @@ impl Segment {
     }
 
     /// The leaves, Raft entries and times that the segment covers.
-    pub(crate) fn extent(&self) -> &Extent {
+    #[inline]
+    pub fn extent(&self) -> &Extent {
         &self.extent
     }
 
     /// Whether the state names the segment's file.
-    #[cfg(any(test, feature = "planted-faults"))]
-    pub(crate) fn is_adopted(&self) -> bool {
+    pub fn is_adopted(&self) -> bool {
         self.file().is_some()
     }
 
     /// Whether the segment was recorded as lost.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub fn is_lost(&self) -> bool {
         matches!(self.source, Source::Lost)
     }
 
     /// The file of an adopted segment that is not lost.
-    pub(crate) fn file(&self) -> Option<&Arc<AuditFile>> {
+    pub fn file(&self) -> Option<&Arc<AuditFile>> {
         match &self.source {
             Source::Memory(_) | Source::Lost => None,
             Source::File(blocks) => Some(blocks.reader.file()),
@@ -107,7 +107,7 @@ impl Segment {
     }
 
     /// The Raft index and digest term of each block row. An adopted segment has none.
-    pub(crate) fn block_rows(&self) -> Vec<(u64, DigestTerm)> {
+    pub fn block_rows(&self) -> Vec<(u64, DigestTerm)> {
         let Source::Memory(memory) = &self.source else {
             return Vec::new();
         };
@@ -119,7 +119,7 @@ impl Segment {
     }
 
     /// The summary of the block with this number, counted from 0.
-    pub(crate) fn summary(&self, number: u32) -> io::Result<BlockSummary> {
+    pub fn summary(&self, number: u32) -> io::Result<BlockSummary> {
         self.check_number(number)?;
         match &self.source {
             Source::Memory(memory) => Ok(memory.block(number).summary()),
@@ -129,7 +129,7 @@ impl Segment {
     }
 
     /// The block with this number, counted from 0.
-    pub(crate) fn block(&self, number: u32) -> io::Result<Arc<Block>> {
+    pub fn block(&self, number: u32) -> io::Result<Arc<Block>> {
         self.check_number(number)?;
         match &self.source {
             Source::Memory(memory) => Ok(memory.block(number)),
@@ -139,7 +139,7 @@ impl Segment {
     }
 
     /// The numbers of the blocks that have this index key, in ascending order.
-    pub(crate) fn blocks_with(&self, key: IndexKey) -> io::Result<Vec<u32>> {
+    pub fn blocks_with(&self, key: IndexKey) -> io::Result<Vec<u32>> {
         match &self.source {
             Source::Memory(memory) => memory.find(key.kind, key.key..=key.key, self.extent.blocks),
             Source::File(blocks) => blocks.identified_reader()?.blocks_with(key),
@@ -148,11 +148,7 @@ impl Segment {
     }
 
     /// Like [`Self::blocks_with`] for a range of keys. Each block is listed once.
-    pub(crate) fn blocks_with_range(
-        &self,
-        kind: IndexKind,
-        keys: RangeInclusive<u64>,
-    ) -> io::Result<Vec<u32>> {
+    pub fn blocks_with_range(&self, kind: IndexKind, keys: RangeInclusive<u64>) -> io::Result<Vec<u32>> {
         match &self.source {
             Source::Memory(memory) => memory.find(kind, keys, self.extent.blocks),
             Source::File(blocks) => blocks.identified_reader()?.blocks_with_range(kind, keys),
@@ -161,7 +157,7 @@ impl Segment {
     }
 
     /// The number of leading blocks for which `is_before` holds, by binary search.
-    pub(crate) fn partition_point(&self, is_before: impl Fn(&BlockSummary) -> bool) -> io::Result<u32> {
+    pub fn partition_point(&self, is_before: impl Fn(&BlockSummary) -> bool) -> io::Result<u32> {
         let (mut low, mut high) = (0, self.extent.blocks);
         while low < high {
             let middle = low + (high - low) / 2;
@@ -200,14 +196,14 @@ impl Segment {
 }
 
 /// The directory that holds a state's audit files, with the caches that its readers share.
-pub(crate) struct AuditDirectory {
+pub struct AuditDirectory {
     files: Arc<FileCache>,
     blocks: Mutex<BlockCache>,
 }
 
 impl AuditDirectory {
     /// Does no I/O.
-    pub(crate) fn new(path: &Path) -> Arc<Self> {
+    pub fn new(path: &Path) -> Arc<Self> {
         Arc::new(Self {
             files: FileCache::new(path),
             blocks: Mutex::new(BlockCache {
@@ -217,18 +213,18 @@ impl AuditDirectory {
         })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.files.directory()
     }
 
     /// Has `callback` called whenever a read finds one of the files corrupt.
-    pub(crate) fn on_corruption(&self, callback: impl Fn() + Send + Sync + 'static) {
+    pub fn on_corruption(&self, callback: impl Fn() + Send + Sync + 'static) {
         self.files.on_corruption(callback);
     }
 
     /// A handle to a file. A writable state must create only one per file, because that handle decides when
     /// the file is deleted.
-    pub(super) fn file(&self, record: FileRecord) -> Arc<AuditFile> {
+    pub fn file(&self, record: FileRecord) -> Arc<AuditFile> {
         AuditFile::new(&self.files, record)
     }
 }

@@ -6,8 +6,9 @@
 
 use super::{ChainHead, HeadsFile, Segment, heads::HEAD_ROW_BYTES};
 use crate::{
-    audit::{HASH_BYTES, NameKeyPath, PREIMAGE_BYTES, PrunedPreimage, preimage},
+    HASH_BYTES, NameKeyPath, PREIMAGE_BYTES, PrunedPreimage,
     model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
+    preimage,
 };
 use conclave_audit_files::{SortedTable, SortedTableWriter};
 use std::{
@@ -20,7 +21,7 @@ use std::{
 pub(super) const PRUNED_ROW_BYTES: usize = HASH_BYTES + PREIMAGE_BYTES;
 
 /// The preimage of each name key's last pruned entry as of a leaf, sorted by path.
-pub(crate) type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;
+pub type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;
 
 /// The most bytes of new rows that a job holds in memory.
 const PASS_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 32 * 1024 * 1024 };
@@ -75,7 +76,7 @@ pub(crate) fn merge_pruned(
 }
 
 /// Looks a path up in the pruned file.
-pub(super) fn read_pruned(file: &PrunedFile, path: NameKeyPath) -> io::Result<Option<PrunedPreimage>> {
+pub fn read_pruned(file: &PrunedFile, path: NameKeyPath) -> io::Result<Option<PrunedPreimage>> {
     Ok(file.get(&path.0)?.map(|row| {
         let mut preimage = [0; PREIMAGE_BYTES];
         preimage.copy_from_slice(&row[HASH_BYTES..]);
@@ -272,7 +273,7 @@ fn hint_number(path: NameKeyPath) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::leaf_hash;
+    use crate::leaf_hash;
     use proptest::{collection::vec, prelude::*};
     use std::{cell::Cell, collections::BTreeMap};
 

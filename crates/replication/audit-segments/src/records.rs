@@ -1,94 +1,118 @@
 //! The rows that describe the audit log's segments and files. The codec is positional, so these types can never
 //! gain or reorder fields.
 
-use crate::{apply::LegacyMapCursor, model::AuditKey};
+use crate::model::AuditKey;
 use conclave_audit_files::{BlockSummary, FileRecord};
 use serde::{Deserialize, Serialize};
 
 /// The key of [`SegmentsMeta`] in the `meta` table.
-pub(crate) const SEGMENTS_KEY: &[u8] = b"audit_segments";
+pub const SEGMENTS_KEY: &[u8] = b"audit_segments";
 
 /// The segments that have no file yet, the current heads and pruned files, and the pending jobs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct SegmentsMeta {
+pub struct SegmentsMeta {
     /// The first leaf that is, or will be, in a block.
-    pub(crate) first_leaf: u64,
+    pub first_leaf: u64,
     /// Legacy entries have a lower Raft index than this, and blocks do not.
-    pub(crate) first_index: u64,
+    pub first_index: u64,
     /// The segment that new blocks extend.
-    pub(crate) open: Option<Extent>,
+    pub open: Option<Extent>,
     /// The segment whose file is being written, and the state time at which it is adopted.
-    pub(crate) closed: Option<(Extent, u64)>,
+    pub closed: Option<(Extent, u64)>,
     /// `None` until the chain heads have been imported from the `place` rows, as of `first_leaf`.
-    pub(crate) heads: Option<TableRecord>,
-    pub(crate) heads_job: Option<PendingJob>,
-    pub(crate) pruned: Option<TableRecord>,
-    pub(crate) pruned_job: Option<PendingJob>,
+    pub heads: Option<TableRecord>,
+    pub heads_job: Option<PendingJob>,
+    pub pruned: Option<TableRecord>,
+    pub pruned_job: Option<PendingJob>,
     /// Since when a wholly pruned segment has waited for a pruned file that covers it.
-    pub(crate) pruned_waiting_since_ms: Option<u64>,
+    pub pruned_waiting_since_ms: Option<u64>,
     /// The progress in deleting the stored Merkle map.
-    pub(crate) legacy_map_cursor: LegacyMapCursor,
+    pub legacy_map_cursor: LegacyMapCursor,
 }
 
 /// An adopted segment: a row of the `audit_segment` table, whose key is the end leaf.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct SegmentRecord {
-    pub(crate) extent: Extent,
-    pub(crate) file: FileRecord,
+pub struct SegmentRecord {
+    pub extent: Extent,
+    pub file: FileRecord,
 }
 
 /// A heads file or pruned file, as of the leaf in its ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct TableRecord {
-    pub(crate) file: FileRecord,
-    pub(crate) rows: u64,
+pub struct TableRecord {
+    pub file: FileRecord,
+    pub rows: u64,
 }
 
 /// A job that writes the next heads file or pruned file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct PendingJob {
+pub struct PendingJob {
     /// The first leaf that the file will not cover.
-    pub(crate) end_leaf: u64,
+    pub end_leaf: u64,
     /// The state time at which the file is adopted.
-    pub(crate) due_ms: u64,
+    pub due_ms: u64,
 }
 
 /// The bounds and totals of one or more consecutive blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Extent {
-    pub(crate) first_leaf: u64,
+pub struct Extent {
+    pub first_leaf: u64,
     /// The leaf after the last one.
-    pub(crate) end_leaf: u64,
+    pub end_leaf: u64,
     /// The Raft indexes of the first and the last block.
-    pub(crate) first_index: u64,
-    pub(crate) last_index: u64,
+    pub first_index: u64,
+    pub last_index: u64,
     /// The state times of the first and the last block.
-    pub(crate) first_ms: u64,
-    pub(crate) last_ms: u64,
-    pub(crate) blocks: u32,
+    pub first_ms: u64,
+    pub last_ms: u64,
+    pub blocks: u32,
     /// The sums of these fields of [`BlockSummary`].
-    pub(crate) entry_bytes: u64,
-    pub(crate) gap_entries: u64,
-    pub(crate) gap_attempts: u64,
+    pub entry_bytes: u64,
+    pub gap_entries: u64,
+    pub gap_attempts: u64,
+}
+
+/// The progress of the deletion of the stored Merkle map. The bytes are the start of the last deleted key,
+/// padded with zeros, so that a scan need not skip the deleted rows. The variants are stored: never
+/// reorder them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LegacyMapCursor {
+    /// In `Table::PlaceTree`.
+    Branches([u8; 8]),
+    /// In `Table::ChangedPlace`.
+    OutdatedNameKeys([u8; 8]),
+    Done,
+}
+
+impl Default for LegacyMapCursor {
+    fn default() -> Self {
+        Self::Branches([0; 8])
+    }
+}
+
+impl LegacyMapCursor {
+    pub fn is_done(self) -> bool {
+        self == Self::Done
+    }
 }
 
 impl SegmentRecord {
     /// The record of the same segment once it is recorded as lost, from state machine version 13. No real file is
     /// empty.
-    pub(crate) fn into_lost(mut self) -> Self {
+    pub fn into_lost(mut self) -> Self {
         (self.file.size_bytes, self.file.blake3) = (0, [0; 32]);
         self
     }
 
     /// The segment's file, unless it is lost.
-    pub(crate) fn stored_file(&self) -> Option<FileRecord> {
+    pub fn stored_file(&self) -> Option<FileRecord> {
         (self.file.size_bytes > 0).then_some(self.file)
     }
 }
 
 impl Extent {
     /// The extent of one block.
-    pub(crate) fn of(block: &BlockSummary) -> Self {
+    pub fn of(block: &BlockSummary) -> Self {
         Self {
             first_leaf: block.first_leaf,
             end_leaf: block.first_leaf + u64::from(block.entries),
@@ -104,7 +128,7 @@ impl Extent {
     }
 
     /// Adds the next block.
-    pub(crate) fn extend(&mut self, block: &BlockSummary) {
+    pub fn extend(&mut self, block: &BlockSummary) {
         self.end_leaf = block.first_leaf + u64::from(block.entries);
         self.last_index = block.index;
         self.last_ms = block.time_ms;
@@ -115,7 +139,7 @@ impl Extent {
     }
 
     /// A key that no audit entry of these blocks follows, and that precedes all later ones.
-    pub(crate) fn end_key(&self) -> AuditKey {
+    pub fn end_key(&self) -> AuditKey {
         AuditKey {
             index: self.last_index,
             position: u32::MAX,
@@ -124,7 +148,8 @@ impl Extent {
     }
 
     /// The number of audit entries.
-    pub(crate) fn entries(&self) -> u64 {
+    #[inline]
+    pub fn entries(&self) -> u64 {
         self.end_leaf - self.first_leaf
     }
 }

@@ -44,7 +44,7 @@ const CACHED_TABLES: [Table; 10] = [
 ];
 
 /// The row cache. It also caches the absence of a key.
-pub(crate) struct RowCache {
+pub struct RowCache {
     /// The cache of active versions, which is shared and cleared together with this one.
     pub active_versions: ActiveVersions,
     /// The moment of the database when it was opened.
@@ -57,7 +57,7 @@ pub(crate) struct RowCache {
 
 impl RowCache {
     /// An empty cache for a database at this moment.
-    pub(crate) fn new(now: Moment) -> Self {
+    pub fn new(now: Moment) -> Self {
         Self {
             active_versions: ActiveVersions::default(),
             open_moment: now,
@@ -69,18 +69,20 @@ impl RowCache {
 
     /// Whether a secret's outline and active version are unchanged since `entries` entries were applied. May
     /// return false for an unchanged secret, and always does if the database was opened after that.
-    pub(crate) fn is_unwritten_since(&self, secret: &SecretId, entries: u64) -> bool {
+    #[inline]
+    pub fn is_unwritten_since(&self, secret: &SecretId, entries: u64) -> bool {
         self.open_moment.0 <= entries && self.active_versions.is_unwritten_since(secret, entries)
     }
 
     /// The row at `moment`: `None` on a miss, `Some(None)` if the key is known to be absent.
-    pub(crate) fn get(&self, table: Table, key: &[u8], moment: Moment) -> Option<Option<Row>> {
+    #[inline]
+    pub fn get(&self, table: Table, key: &[u8], moment: Moment) -> Option<Option<Row>> {
         let entry = self.get_with_term(table, key, moment)?;
         Some(entry.map(|(row, _)| row))
     }
 
     /// Like [`Self::get`], with the row's digest term if that is cached.
-    pub(crate) fn get_with_term(
+    pub fn get_with_term(
         &self,
         table: Table,
         key: &[u8],
@@ -94,7 +96,7 @@ impl RowCache {
     }
 
     /// Caches a row read at `moment`, unless a later write has begun.
-    pub(crate) fn insert_read(&self, table: Table, key: &[u8], value: Option<&Row>, moment: Moment) {
+    pub fn insert_read(&self, table: Table, key: &[u8], value: Option<&Row>, moment: Moment) {
         let Some(position) = cached_table_index(table) else {
             return;
         };
@@ -107,17 +109,17 @@ impl RowCache {
     }
 
     /// Announces the writes of the moment `from`. Call it before [`Self::insert_written`].
-    pub(crate) fn begin_writing(&self, from: Moment) {
+    pub fn begin_writing(&self, from: Moment) {
         self.write_moment.store(from.0, Ordering::Release);
     }
 
-    #[cfg(test)]
-    pub(crate) fn last_write_moment(&self) -> Moment {
+    /// The moment of the last [`Self::begin_writing`]. For tests.
+    pub fn last_write_moment(&self) -> Moment {
         Moment(self.write_moment.load(Ordering::Acquire))
     }
 
     /// Caches a written row and its digest term.
-    pub(crate) fn insert_written(
+    pub fn insert_written(
         &self,
         table: Table,
         key: &[u8],
@@ -138,7 +140,7 @@ impl RowCache {
     }
 
     /// Clears the cache, which may hold writes that never reached the database.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         self.active_versions.clear();
         for part in &self.parts {
             *part.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();

@@ -9,8 +9,9 @@ use super::{
     map_hashes::{BUCKETS, MapHashes, MapNode, OutdatedBuckets, bucket_of, path_prefixes},
 };
 use crate::{
-    audit::{HASH_BYTES, NameKeyLeaf, NameKeyPath, leaf_hash, preimage},
+    HASH_BYTES, NameKeyLeaf, NameKeyPath, leaf_hash,
     model::{AuditKey, AuditRecord, NameKeyRecord},
+    preimage,
 };
 use conclave_audit_files::SortedTable;
 use std::{io, iter, sync::Arc};
@@ -19,7 +20,7 @@ use std::{io, iter, sync::Arc};
 pub(super) const HEAD_ROW_BYTES: usize = HASH_BYTES + 8 + HASH_BYTES;
 
 /// All chain heads as of a leaf, sorted by path.
-pub(crate) type HeadsFile = SortedTable<HEAD_ROW_BYTES>;
+pub type HeadsFile = SortedTable<HEAD_ROW_BYTES>;
 
 /// The buckets that each Raft entry rehashes after a start, so that the next checkpoint has little left to do.
 const REHASH_AFTER_LOAD_BUCKETS: usize = 32;
@@ -28,16 +29,16 @@ const SCANNED_ROWS_MAX: u64 = if cfg!(test) { 4096 } else { BUCKETS as u64 };
 
 /// The end of one name key's chain of audit entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct ChainHead {
+pub struct ChainHead {
     /// The number of entries, including pruned ones.
-    pub(crate) count: u64,
+    pub count: u64,
     /// The leaf hash of the last.
-    pub(crate) last_leaf: [u8; HASH_BYTES],
+    pub last_leaf: [u8; HASH_BYTES],
 }
 
 /// The current chain heads and the Merkle map over them. It allocates nothing until it is used.
 #[derive(Default)]
-pub(crate) struct ChainHeads {
+pub struct ChainHeads {
     /// `None` until the heads of the legacy entries are imported.
     file: Option<Arc<HeadsFile>>,
     recent: RecentHeads,
@@ -49,7 +50,7 @@ pub(crate) struct ChainHeads {
 
 impl ChainHeads {
     /// Replays the segments that are newer than the heads file. No bucket is hashed yet.
-    pub(crate) fn load(set: &SegmentSet) -> io::Result<Self> {
+    pub fn load(set: &SegmentSet) -> io::Result<Self> {
         let mut heads = Self::default();
         for number in first_segment_after_heads(set)..set.len() {
             let segment = set.get(number);
@@ -75,7 +76,7 @@ impl ChainHeads {
     }
 
     /// A name key's head. Until the import is adopted, it does not know the heads of legacy entries.
-    pub(crate) fn get(&self, path: NameKeyPath) -> io::Result<Option<ChainHead>> {
+    pub fn get(&self, path: NameKeyPath) -> io::Result<Option<ChainHead>> {
         if let Some(position) = self.recent.position(path) {
             return Ok(Some(self.recent.slots[position].head));
         }
@@ -86,14 +87,14 @@ impl ChainHeads {
     }
 
     /// Advances a name key's head to the audit entry with the leaf number `leaf`.
-    pub(crate) fn set(&mut self, path: NameKeyPath, head: ChainHead, leaf: u64) {
+    pub fn set(&mut self, path: NameKeyPath, head: ChainHead, leaf: u64) {
         self.recent.insert(path, head, leaf);
         self.outdated_buckets.mark(bucket_of(path));
     }
 
     /// Switches to a file that has all heads before `end_leaf`, and drops those from memory. A merge changes no
     /// head, so the hashes stay valid.
-    pub(crate) fn rebase(&mut self, file: Arc<HeadsFile>, end_leaf: u64) {
+    pub fn rebase(&mut self, file: Arc<HeadsFile>, end_leaf: u64) {
         self.recent.remove_before(end_leaf);
         if self.file.is_some() {
             self.file = Some(file);
@@ -103,7 +104,7 @@ impl ChainHeads {
     }
 
     /// Updates the hashes of up to `buckets_max` outdated buckets. Does nothing until the import is adopted.
-    pub(crate) fn rehash(&mut self, buckets_max: usize) -> io::Result<()> {
+    pub fn rehash(&mut self, buckets_max: usize) -> io::Result<()> {
         let Some(file) = &self.file else {
             return Ok(());
         };
@@ -128,7 +129,7 @@ impl ChainHeads {
     }
 
     /// Rehashes a few buckets per call, until as many are done as were outdated by loading.
-    pub(crate) fn rehash_after_load(&mut self) -> io::Result<()> {
+    pub fn rehash_after_load(&mut self) -> io::Result<()> {
         if self.unhashed_since_load == 0 {
             return Ok(());
         }
@@ -137,7 +138,7 @@ impl ChainHeads {
 
     /// The number of buckets that [`Self::rehash`] can update. It differs between nodes, so the state must
     /// never depend on it.
-    pub(crate) fn outdated_buckets(&self) -> u64 {
+    pub fn outdated_buckets(&self) -> u64 {
         if self.file.is_some() {
             self.outdated_buckets.count()
         } else {
@@ -146,7 +147,7 @@ impl ChainHeads {
     }
 
     /// Rehashes all outdated buckets, and returns the root of the map.
-    pub(crate) fn root(&mut self) -> io::Result<[u8; HASH_BYTES]> {
+    pub fn root(&mut self) -> io::Result<[u8; HASH_BYTES]> {
         if self.file.is_none() {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -158,7 +159,7 @@ impl ChainHeads {
     }
 
     /// A snapshot of the hashes. It matches the heads only right after [`Self::root`].
-    pub(crate) fn hashes(&self) -> Arc<MapHashes> {
+    pub fn hashes(&self) -> Arc<MapHashes> {
         self.hashes.clone()
     }
 
@@ -206,7 +207,7 @@ fn hash_buckets(
 }
 
 /// The position of the first segment that the heads file does not cover.
-pub(super) fn first_segment_after_heads(set: &SegmentSet) -> usize {
+pub fn first_segment_after_heads(set: &SegmentSet) -> usize {
     let heads = set.meta().and_then(|meta| meta.heads.as_ref());
     let end_leaf = heads.map_or(0, |heads| heads.file.id.end_leaf);
     set.partition_point(|extent| extent.end_leaf <= end_leaf)
@@ -214,7 +215,7 @@ pub(super) fn first_segment_after_heads(set: &SegmentSet) -> usize {
 
 impl ChainHead {
     /// The head of a chain that ends with this entry.
-    pub(super) fn of_entry(key: AuditKey, record: &AuditRecord) -> Self {
+    pub fn of_entry(key: AuditKey, record: &AuditRecord) -> Self {
         Self {
             count: record.place_count,
             last_leaf: leaf_hash(&preimage(key, record)),
@@ -222,7 +223,7 @@ impl ChainHead {
     }
 
     /// The head of a name key's legacy entries, if it has any.
-    pub(crate) fn of_legacy_record(record: &NameKeyRecord) -> Option<Self> {
+    pub fn of_legacy_record(record: &NameKeyRecord) -> Option<Self> {
         (record.audit_count > 0).then_some(Self {
             count: record.audit_count,
             last_leaf: record.last_leaf,
@@ -230,11 +231,11 @@ impl ChainHead {
     }
 
     /// Looks a path up in the heads file.
-    pub(super) fn read(file: &HeadsFile, path: NameKeyPath) -> io::Result<Option<Self>> {
+    pub fn read(file: &HeadsFile, path: NameKeyPath) -> io::Result<Option<Self>> {
         Ok(file.get(&path.0)?.map(|row| Self::from_row(&row).1))
     }
 
-    pub(super) fn map_leaf(self, path: NameKeyPath) -> NameKeyLeaf {
+    pub fn map_leaf(self, path: NameKeyPath) -> NameKeyLeaf {
         NameKeyLeaf::new(path, self.count, &self.last_leaf)
     }
 
@@ -246,7 +247,7 @@ impl ChainHead {
         row
     }
 
-    pub(super) fn from_row(row: &[u8; HEAD_ROW_BYTES]) -> (NameKeyPath, Self) {
+    pub fn from_row(row: &[u8; HEAD_ROW_BYTES]) -> (NameKeyPath, Self) {
         let (mut path, mut count, mut last_leaf) = ([0; HASH_BYTES], [0; 8], [0; HASH_BYTES]);
         path.copy_from_slice(&row[..32]);
         count.copy_from_slice(&row[32..40]);
@@ -324,7 +325,7 @@ impl RecentHeads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::name_key_map::subtree_hash;
+    use crate::name_key_map::subtree_hash;
     use conclave_audit_files::{AuditFile, FileCache, FileId, FileKind, SortedTableWriter, write_file};
     use proptest::prelude::*;
     use std::{collections::BTreeMap, path::Path};

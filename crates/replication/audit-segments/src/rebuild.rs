@@ -6,10 +6,7 @@
 use super::{
     ChainHead, HeadsFile, NameKeyRows, PrunedFile, Segment, heads::HEAD_ROW_BYTES, merge::PRUNED_ROW_BYTES,
 };
-use crate::{
-    audit::{HASH_BYTES, NameKeyPath, leaf_hash, name_key_map::subtree_hash, parse_preimage},
-    model::NameKey,
-};
+use crate::{HASH_BYTES, NameKeyPath, leaf_hash, model::NameKey, name_key_map::subtree_hash, parse_preimage};
 use conclave_audit_files::SortedTableWriter;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +18,7 @@ const UNKNOWN_PREDECESSOR: &[u8] = b"conclave: lost audit entries";
 
 /// The chain heads after the sources that were added, which must be added oldest first.
 #[derive(Default)]
-pub(crate) struct RebuiltHeads {
+pub struct RebuiltHeads {
     heads: BTreeMap<NameKeyPath, ChainHead>,
     /// The name keys that have an entry after the last loss; `None` if there was no loss.
     seen_since_loss: Option<BTreeSet<NameKeyPath>>,
@@ -29,7 +26,7 @@ pub(crate) struct RebuiltHeads {
 
 impl RebuiltHeads {
     /// Adds the heads of the legacy entries.
-    pub(crate) fn add_legacy(&mut self, name_keys: &dyn NameKeyRows) -> io::Result<()> {
+    pub fn add_legacy(&mut self, name_keys: &dyn NameKeyRows) -> io::Result<()> {
         name_keys.visit(&mut |name_key, record| {
             let head = ChainHead::of_legacy_record(record);
             self.heads
@@ -39,7 +36,7 @@ impl RebuiltHeads {
     }
 
     /// Adds the rows of a heads file.
-    pub(crate) fn add_heads(&mut self, file: &HeadsFile) -> io::Result<()> {
+    pub fn add_heads(&mut self, file: &HeadsFile) -> io::Result<()> {
         for row in file.iter() {
             let (path, head) = ChainHead::from_row(&row?);
             self.heads.insert(path, head);
@@ -48,7 +45,7 @@ impl RebuiltHeads {
     }
 
     /// Adds each name key's last pruned entry.
-    pub(crate) fn add_pruned(&mut self, file: &PrunedFile) -> io::Result<()> {
+    pub fn add_pruned(&mut self, file: &PrunedFile) -> io::Result<()> {
         for row in file.iter() {
             let entry = parse_preimage(&row?[HASH_BYTES..]);
             let (key, record) = entry.ok_or_else(|| file.file().corruption_error("a row is malformed"))?;
@@ -60,17 +57,17 @@ impl RebuiltHeads {
     }
 
     /// Records that entries are missing after the sources so far.
-    pub(crate) fn add_loss(&mut self) {
+    pub fn add_loss(&mut self) {
         self.seen_since_loss = Some(BTreeSet::new());
     }
 
     /// Adds a segment. One that is not adopted is newer than the heads file, so it only shows which heads are known.
-    pub(crate) fn add_segment(&mut self, segment: &Segment) -> io::Result<()> {
+    pub fn add_segment(&mut self, segment: &Segment) -> io::Result<()> {
         self.add_entries(segment, if segment.file().is_some() { u64::MAX } else { 0 })
     }
 
     /// Adds a segment, of which only the entries before `end_leaf` advance the heads.
-    pub(crate) fn add_entries(&mut self, segment: &Segment, end_leaf: u64) -> io::Result<()> {
+    pub fn add_entries(&mut self, segment: &Segment, end_leaf: u64) -> io::Result<()> {
         segment.visit_blocks(&mut |block| {
             for (leaf, entry) in (block.summary().first_leaf..).zip(block.entries()) {
                 let entry = entry?;
@@ -90,7 +87,7 @@ impl RebuiltHeads {
     }
 
     /// The name keys that have no entry after the last loss, and so may have had their last one in it.
-    pub(crate) fn unknown_name_keys(&self, name_keys: &dyn NameKeyRows) -> io::Result<Vec<NameKey>> {
+    pub fn unknown_name_keys(&self, name_keys: &dyn NameKeyRows) -> io::Result<Vec<NameKey>> {
         let mut unknown_keys = Vec::new();
         if let Some(seen_paths) = &self.seen_since_loss {
             // A name key's first entry creates its row, so the rows include those that only lost entries named.
@@ -105,7 +102,7 @@ impl RebuiltHeads {
     }
 
     /// Advances each unknown head by `lost_entries`.
-    pub(crate) fn skip_lost(&mut self, name_keys: &dyn NameKeyRows, lost_entries: u64) -> io::Result<()> {
+    pub fn skip_lost(&mut self, name_keys: &dyn NameKeyRows, lost_entries: u64) -> io::Result<()> {
         for name_key in self.unknown_name_keys(name_keys)? {
             let head = self.heads.entry(NameKeyPath::of(name_key)).or_default();
             head.count += lost_entries;
@@ -116,13 +113,13 @@ impl RebuiltHeads {
     }
 
     /// The root of the Merkle map over these heads.
-    pub(crate) fn map_root(&self) -> [u8; HASH_BYTES] {
+    pub fn map_root(&self) -> [u8; HASH_BYTES] {
         let leaves = self.heads.iter().map(|(path, head)| head.map_leaf(*path));
         subtree_hash(&leaves.collect::<Vec<_>>(), 0)
     }
 
     /// Writes a heads file, and returns the number of rows.
-    pub(crate) fn write(&self, out: &mut dyn Write) -> io::Result<u64> {
+    pub fn write(&self, out: &mut dyn Write) -> io::Result<u64> {
         let mut writer = SortedTableWriter::<HEAD_ROW_BYTES>::new(out)?;
         for (path, head) in &self.heads {
             writer.add(&head.to_row(*path))?;
@@ -132,7 +129,7 @@ impl RebuiltHeads {
 }
 
 /// Writes a pruned file without rows, in place of a lost one.
-pub(crate) fn write_empty_pruned(out: &mut dyn Write) -> io::Result<()> {
+pub fn write_empty_pruned(out: &mut dyn Write) -> io::Result<()> {
     SortedTableWriter::<PRUNED_ROW_BYTES>::new(out)?
         .finish()
         .map(drop)

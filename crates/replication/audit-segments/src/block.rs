@@ -8,7 +8,7 @@
 //! | entries | a record of the codec each: [`StoredEntry`] |
 
 use crate::{
-    audit::{NameKeyPath, UNKNOWN_IDENTITY},
+    NameKeyPath,
     model::{
         Action, AuditKey, AuditRecord, Ciphertext, LeaseId, NameHmac, NameKey, OutcomeKind, SecretId, Version,
     },
@@ -25,6 +25,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+/// Stands for the identities of an audit entry whose stub has no list of them.
+pub const UNKNOWN_IDENTITY: NameHmac = NameHmac(*b"unknown-identity");
+
 /// The size of the position at which an entry ends.
 const END_BYTES: usize = 4;
 /// An initial buffer capacity that fits the entries of most blocks.
@@ -32,7 +35,7 @@ const INITIAL_CAPACITY_BYTES: usize = 16 * 1024;
 
 /// An encoded block. Its entries are decoded on demand.
 #[derive(Clone)]
-pub(crate) struct Block {
+pub struct Block {
     bytes: Arc<[u8]>,
     summary: BlockSummary,
     header_bytes: usize,
@@ -41,19 +44,19 @@ pub(crate) struct Block {
 
 /// An audit entry of a block.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct BlockEntry {
+pub struct BlockEntry {
     /// The command's position in the Raft entry.
-    pub(crate) position: u32,
+    pub position: u32,
     /// The step's number in the command.
-    pub(crate) step: u16,
-    pub(crate) record: AuditRecord,
+    pub step: u16,
+    pub record: AuditRecord,
     /// The HMACs that the entry is indexed by, as in [`crate::model::AuditStub::identities`].
-    pub(crate) identities: Option<Vec<NameHmac>>,
+    pub identities: Option<Vec<NameHmac>>,
 }
 
 /// Encodes the audit entries of the Raft entry that is being applied.
 #[derive(Default)]
-pub(crate) struct BlockBuilder {
+pub struct BlockBuilder {
     end_offsets: Vec<u8>,
     entries: Vec<u8>,
     gap_entries: u32,
@@ -96,12 +99,7 @@ struct StoredEntry<'e> {
 impl BlockBuilder {
     /// Appends an entry, and returns what it adds to [`BlockSummary::entry_bytes`]. The Raft index in `key` and
     /// the time in `record` must be those that [`Self::finish`] gets.
-    pub(crate) fn push(
-        &mut self,
-        key: AuditKey,
-        record: &AuditRecord,
-        identities: Option<&[NameHmac]>,
-    ) -> u64 {
+    pub fn push(&mut self, key: AuditKey, record: &AuditRecord, identities: Option<&[NameHmac]>) -> u64 {
         let entry = StoredEntry {
             position: key.position,
             step: key.step,
@@ -133,12 +131,13 @@ impl BlockBuilder {
         (END_BYTES + self.entries.len() - start) as u64
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
         self.end_offsets.is_empty()
     }
 
     /// The block of the Raft entry at `index`, whose first audit entry is the leaf `first_leaf`.
-    pub(crate) fn finish(self, index: u64, time_ms: u64, first_leaf: u64) -> Block {
+    pub fn finish(self, index: u64, time_ms: u64, first_leaf: u64) -> Block {
         let header = BlockHeader {
             index,
             time_ms,
@@ -155,7 +154,7 @@ impl BlockBuilder {
 
 impl Block {
     /// Decodes the header, and checks that it matches the block's size.
-    pub(crate) fn parse(bytes: Arc<[u8]>) -> io::Result<Self> {
+    pub fn parse(bytes: Arc<[u8]>) -> io::Result<Self> {
         let (header, header_bytes) = codec::decode_prefix::<BlockHeader>(&bytes).map_err(|error| {
             let message = format!("the header of an audit block is corrupt: {error}");
             io::Error::new(io::ErrorKind::InvalidData, message)
@@ -189,16 +188,18 @@ impl Block {
     }
 
     /// The block as it is stored.
-    pub(crate) fn bytes(&self) -> &Arc<[u8]> {
+    #[inline]
+    pub fn bytes(&self) -> &Arc<[u8]> {
         &self.bytes
     }
 
-    pub(crate) fn summary(&self) -> BlockSummary {
+    #[inline]
+    pub fn summary(&self) -> BlockSummary {
         self.summary
     }
 
     /// Decodes the entry whose leaf is `number` after the block's first.
-    pub(crate) fn entry(&self, number: usize) -> io::Result<BlockEntry> {
+    pub fn entry(&self, number: usize) -> io::Result<BlockEntry> {
         let entry: StoredEntry<'static> = self.decode_entry(number, codec::decode)?;
         Ok(BlockEntry {
             position: entry.position,
@@ -223,14 +224,13 @@ impl Block {
     }
 
     /// Decodes the entries, in the order of their leaves.
-    pub(crate) fn entries(
-        &self,
-    ) -> impl DoubleEndedIterator<Item = io::Result<BlockEntry>> + ExactSizeIterator {
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = io::Result<BlockEntry>> + ExactSizeIterator {
         (0..self.len()).map(|number| self.entry(number))
     }
 
     /// The key of one of this block's entries.
-    pub(crate) fn key(&self, entry: &BlockEntry) -> AuditKey {
+    #[inline]
+    pub fn key(&self, entry: &BlockEntry) -> AuditKey {
         AuditKey {
             index: self.summary.index,
             position: entry.position,
@@ -239,7 +239,7 @@ impl Block {
     }
 
     /// The key of an entry, without decoding the rest of it.
-    pub(crate) fn key_at(&self, number: usize) -> io::Result<AuditKey> {
+    pub fn key_at(&self, number: usize) -> io::Result<AuditKey> {
         let ((position, step), _) = self.decode_entry(number, codec::decode_prefix::<(u32, u16)>)?;
         Ok(AuditKey {
             index: self.summary.index,
@@ -257,7 +257,7 @@ impl Block {
 
     /// The keys by which queries find this block, sorted and distinct. The first call decodes every entry, so
     /// apply leaves it to jobs and queries. The keys are part of the segment's file.
-    pub(crate) fn index_keys(&self) -> io::Result<&[IndexKey]> {
+    pub fn index_keys(&self) -> io::Result<&[IndexKey]> {
         if let Some(keys) = self.index_keys.get() {
             return Ok(keys);
         }
@@ -312,26 +312,26 @@ impl fmt::Debug for Block {
 }
 
 /// The key is the path's prefix, so a range of keys selects a subtree of the Merkle map.
-pub(crate) fn name_key_index_key(path: NameKeyPath) -> IndexKey {
+pub fn name_key_index_key(path: NameKeyPath) -> IndexKey {
     prefix_key(IndexKind::NameKey, &path.0)
 }
 
-pub(crate) fn principal_index_key(principal: NameHmac) -> IndexKey {
+pub fn principal_index_key(principal: NameHmac) -> IndexKey {
     prefix_key(IndexKind::Principal, &principal.0)
 }
 
-pub(crate) fn kind_index_key(action: Action, outcome: OutcomeKind) -> IndexKey {
+pub fn kind_index_key(action: Action, outcome: OutcomeKind) -> IndexKey {
     IndexKey {
         kind: IndexKind::Kind,
         key: ((action as u64) << 8) | outcome as u64,
     }
 }
 
-pub(crate) fn lease_index_key(lease: LeaseId) -> IndexKey {
+pub fn lease_index_key(lease: LeaseId) -> IndexKey {
     prefix_key(IndexKind::Lease, &lease.0)
 }
 
-pub(crate) fn identity_index_key(identity: NameHmac) -> IndexKey {
+pub fn identity_index_key(identity: NameHmac) -> IndexKey {
     prefix_key(IndexKind::Identity, &identity.0)
 }
 
@@ -347,7 +347,7 @@ fn prefix_key(kind: IndexKind, bytes: &[u8]) -> IndexKey {
 mod tests {
     use super::*;
     use crate::{
-        apply::tests::fixtures::{id, name_key, version},
+        fixtures::{id, name_key, version},
         model::ValueId,
     };
     use proptest::{collection, option, prelude::*};

@@ -7,11 +7,10 @@ use super::{
     HeadsFile, PrunedFile, Segment, SegmentSet, TableRecord, import_heads, merge::check_running, merge_heads,
     merge_pruned, pacer::Pacer,
 };
-use crate::{
-    metric_definitions::AUDIT_FILE_WAITS,
-    model::{NameKey, NameKeyRecord},
-};
+use crate::model::{NameKey, NameKeyRecord};
 use conclave_audit_files::{FileId, FileKind, SegmentWriter, write_file};
+use conclave_raft::codec;
+use conclave_state_database::{database::Database, key_range::KeyRange, table::Table};
 use std::{
     collections::BTreeMap,
     io::{self, Write},
@@ -27,6 +26,9 @@ use std::{
 
 const LOG_TARGET: &str = "conclave_cluster::audit::segments::jobs";
 
+/// The metric that counts apply's waits for a job.
+pub const AUDIT_FILE_WAITS: &str = "conclave_audit_file_waits_total";
+
 /// How long a segment's job is paced. Under load, it has only until the next segment is full.
 const SEGMENT_PACED_FOR: Duration = Duration::from_millis(300);
 /// How long no job is paced after apply had to wait for one. That happens on a node that is catching up,
@@ -35,7 +37,7 @@ const UNPACED_AFTER_WAIT: Duration = Duration::from_secs(10);
 
 /// Where jobs run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Scheduling {
+pub enum Scheduling {
     /// Each on its own thread, as soon as it is pending.
     Threads,
     /// In [`Jobs::wait`].
@@ -43,14 +45,28 @@ pub(crate) enum Scheduling {
 }
 
 /// The stored rows of all name keys, from which the first heads file is imported.
-pub(crate) trait NameKeyRows: Send + Sync {
+pub trait NameKeyRows: Send + Sync {
     /// Visits the rows in order, and stops at the first error of `visit`. Rows may be added or changed
     /// concurrently, but their audit fields are frozen, and are empty in new rows.
     fn visit(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord) -> io::Result<()>) -> io::Result<()>;
 }
 
+impl NameKeyRows for Database {
+    fn visit(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord) -> io::Result<()>) -> io::Result<()> {
+        let corrupt = |reason: &str| self.corruption_error(Table::Place, reason);
+        let mut cursor = self.scan_uncached(Table::Place, &KeyRange::default());
+        while let Some((key, row)) = cursor.next()? {
+            let key = key.try_into().map_err(|_| corrupt("a key is malformed"))?;
+            let (record, _) =
+                codec::decode_prefix::<NameKeyRecord>(row).map_err(|error| corrupt(&error.to_string()))?;
+            visit(NameKey::from_key(key), &record)?;
+        }
+        Ok(())
+    }
+}
+
 /// The jobs of one state. Only the state's writer uses them, and dropping this stops them.
-pub(crate) struct Jobs {
+pub struct Jobs {
     scheduling: Scheduling,
     context: Arc<Context>,
     started_jobs: Mutex<BTreeMap<FileId, Progress>>,
@@ -80,7 +96,7 @@ enum Progress {
 
 impl Jobs {
     /// The jobs will write to `directory`.
-    pub(crate) fn new(directory: &Path, name_keys: Arc<dyn NameKeyRows>, scheduling: Scheduling) -> Self {
+    pub fn new(directory: &Path, name_keys: Arc<dyn NameKeyRows>, scheduling: Scheduling) -> Self {
         Self {
             scheduling,
             context: Arc::new(Context {
@@ -96,7 +112,7 @@ impl Jobs {
     /// Starts the jobs that became pending in `set`, and forgets those that were adopted. The set's rows must
     /// have been written. A job that cannot start is left to [`Self::wait`]. Jobs are paced if the state time
     /// is given.
-    pub(crate) fn update(&self, set: &SegmentSet, now_ms: Option<u64>) {
+    pub fn update(&self, set: &SegmentSet, now_ms: Option<u64>) {
         let pending = [FileKind::Segment, FileKind::Heads, FileKind::Pruned];
         let pending = pending.map(|kind| pending_file(set, kind));
         let mut jobs = self.lock();
@@ -126,7 +142,7 @@ impl Jobs {
     ///
     /// # Errors
     /// The job failed, and the node must halt. Only corruption may be retried, which runs the job again.
-    pub(crate) fn wait(&self, set: &SegmentSet, kind: FileKind) -> io::Result<TableRecord> {
+    pub fn wait(&self, set: &SegmentSet, kind: FileKind) -> io::Result<TableRecord> {
         let id = pending_file(set, kind)
             .ok_or_else(|| io::Error::other(format!("no audit file of kind {kind:?} is pending")))?;
         let mut jobs = self.lock();
@@ -143,7 +159,7 @@ impl Jobs {
     }
 
     /// Cancels all jobs permanently, and waits until their threads have ended.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         self.context.is_stopped.store(true, Ordering::Relaxed);
         let jobs = mem::take(&mut *self.lock());
         for progress in jobs.into_values() {

@@ -10,24 +10,24 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The key of [`Meta`] in its table.
-pub(crate) const META_KEY: &[u8] = b"meta";
+pub const META_KEY: &[u8] = b"meta";
 /// The key of the membership (position and bytes, as Raft gave them).
-pub(crate) const MEMBERSHIP_KEY: &[u8] = b"membership";
+pub const MEMBERSHIP_KEY: &[u8] = b"membership";
 /// The key of [`JoinTimes`].
-pub(crate) const JOIN_TIMES_KEY: &[u8] = b"joined";
+pub const JOIN_TIMES_KEY: &[u8] = b"joined";
 
 /// The key of [`AuditTreeMeta`]; absent before the tree starts.
-pub(crate) const AUDIT_TREE_KEY: &[u8] = b"audit_tree";
+pub const AUDIT_TREE_KEY: &[u8] = b"audit_tree";
 
 /// The key of [`AuditRetentionState`]; absent until an age limit or archive progress is set.
-pub(crate) const AUDIT_RETENTION_STATE_KEY: &[u8] = b"audit_keeping";
+pub const AUDIT_RETENTION_STATE_KEY: &[u8] = b"audit_keeping";
 
 /// The key of the state time from which the index by identity is complete; absent before state machine
 /// version 10.
-pub(crate) const IDENTITIES_SINCE_KEY: &[u8] = b"identities_since";
+pub const IDENTITIES_SINCE_KEY: &[u8] = b"identities_since";
 
 /// The key of the list of [`RestorePoint`]; absent until the first restore or recovery.
-pub(crate) const RESTORE_POINTS_KEY: &[u8] = b"foundings";
+pub const RESTORE_POINTS_KEY: &[u8] = b"foundings";
 
 /// One restore or recovery of this state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub struct RestorePoint {
 
 /// The key of the list of [`LogRename`]. A restore by a build that did not rename the audit log has no item
 /// in it.
-pub(super) const RENAMED_LOGS_KEY: &[u8] = b"renamed_logs";
+pub const RENAMED_LOGS_KEY: &[u8] = b"renamed_logs";
 
 /// A change of the audit log's name. After a restore or recovery, the log is named by the new cluster's ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -52,12 +52,12 @@ pub struct LogRename {
 }
 
 /// The key of [`LeaseMeta`]; absent before the first lease.
-pub(crate) const LEASES_KEY: &[u8] = b"leases";
+pub const LEASES_KEY: &[u8] = b"leases";
 
 /// Lower bounds for the two indexes of due leases, so that apply neither scans deleted rows nor scans when
 /// nothing is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct LeaseMeta {
+pub struct LeaseMeta {
     /// No lease expires before this state time.
     pub first_end_ms: u64,
     /// No remaining lease ended before this log index.
@@ -130,12 +130,13 @@ pub struct AuditMeta {
 
 impl AuditMeta {
     /// Whether the audit entries of the Raft entry at `index` are pruned.
-    pub(crate) fn is_pruned(&self, index: u64) -> bool {
+    #[inline]
+    pub fn is_pruned(&self, index: u64) -> bool {
         self.pruned_through.is_some_and(|last| index <= last.index)
     }
 
     /// The key range of the remaining audit entries. Scanning it skips the tombstones of pruned ones.
-    pub(crate) fn remaining_range(&self) -> KeyRange {
+    pub fn remaining_range(&self) -> KeyRange {
         let start = self
             .pruned_through
             .map_or_else(Vec::new, |key| key.to_key().to_vec());
@@ -165,7 +166,7 @@ impl AuditRetentionState {
 
 /// The counters of the audit log's Merkle tree and map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct AuditTreeMeta {
+pub struct AuditTreeMeta {
     /// How many leaves the tree has.
     pub size: u64,
     /// The first stored leaf. Only some leaves of pruned audit entries are retained.

@@ -30,7 +30,7 @@ const BUCKET_GROWTH_ITEMS: usize = 4;
 const MARKS: usize = 1 << 18;
 
 /// The cache of active versions.
-pub(crate) struct ActiveVersions {
+pub struct ActiveVersions {
     /// Random, so that a peer cannot choose name keys whose hashes collide.
     hash_key: [u8; blake3::KEY_LEN],
     buckets: Box<[Mutex<Vec<Item>>]>,
@@ -41,7 +41,7 @@ pub(crate) struct ActiveVersions {
 
 /// How far apply has come in loading the cache from the rows of name keys.
 #[derive(Default)]
-pub(crate) struct PreloadCursor {
+pub struct PreloadCursor {
     /// The key of the next row.
     pub next_key: Vec<u8>,
     /// Whether all rows were loaded.
@@ -75,7 +75,7 @@ impl Default for ActiveVersions {
 impl ActiveVersions {
     /// For readers: the secret and the active version under a name key at `moment`, if they are
     /// cached.
-    pub(crate) fn get(&self, name_key: &NameKey, moment: Moment) -> Option<(SecretId, Version)> {
+    pub fn get(&self, name_key: &NameKey, moment: Moment) -> Option<(SecretId, Version)> {
         let (secret, version) = self.latest(name_key)?;
         // Apply marks a secret before it inserts an item that reflects the write.
         self.is_unwritten_since(&secret, moment.entries())
@@ -84,7 +84,7 @@ impl ActiveVersions {
 
     /// For readers: caches the version that was active at `moment`, unless it has limits or its secret
     /// was written since.
-    pub(crate) fn insert_read(
+    pub fn insert_read(
         &self,
         name_key: &NameKey,
         secret: SecretId,
@@ -104,7 +104,7 @@ impl ActiveVersions {
     }
 
     /// For apply: the secret and the active version under a name key, if they are cached.
-    pub(crate) fn latest(&self, name_key: &NameKey) -> Option<(SecretId, Version)> {
+    pub fn latest(&self, name_key: &NameKey) -> Option<(SecretId, Version)> {
         let (bucket, tag) = self.bucket(name_key);
         let item = bucket.iter().find(|item| item.tag == tag)?;
         Some((item.secret, item.version))
@@ -112,7 +112,7 @@ impl ActiveVersions {
 
     /// For apply: caches the active version, unless it has limits. No attempt may be open, because a rollback
     /// would not remove the item.
-    pub(crate) fn insert_latest(
+    pub fn insert_latest(
         &self,
         name_key: &NameKey,
         secret: SecretId,
@@ -126,7 +126,7 @@ impl ActiveVersions {
 
     /// For apply: notes that the Raft entry at `position` changes a secret or one of its versions, or gives
     /// the secret's name key to another.
-    pub(crate) fn invalidate(&self, secret: SecretId, name_key: Option<NameKey>, position: LogPosition) {
+    pub fn invalidate(&self, secret: SecretId, name_key: Option<NameKey>, position: LogPosition) {
         self.mark_secret(&secret.0, Moment::after(Some(position)));
         if let Some(name_key) = name_key {
             let (mut bucket, tag) = self.bucket(&name_key);
@@ -146,17 +146,17 @@ impl ActiveVersions {
 
     /// Whether neither a secret nor its versions were written since a moment. May return false for an
     /// unchanged secret.
-    pub(crate) fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
+    pub fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
         self.write_moments[mark(&secret.0)].load(Ordering::Acquire) <= since
     }
 
     /// For apply: its progress in loading the cache.
-    pub(crate) fn preload_cursor(&self) -> MutexGuard<'_, PreloadCursor> {
+    pub fn preload_cursor(&self) -> MutexGuard<'_, PreloadCursor> {
         lock(&self.preload)
     }
 
     /// Clears the cache.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         for bucket in &self.buckets {
             lock(bucket).clear();
         }
@@ -173,13 +173,6 @@ impl ActiveVersions {
         let number = usize::from(u16::from_le_bytes([*low, *high])) % BUCKETS;
         let tag = *rest.first_chunk().expect("the hash is longer than a tag");
         (lock(&self.buckets[number]), tag)
-    }
-}
-
-#[cfg(test)]
-impl super::StateView {
-    pub(crate) fn active_versions(&self) -> &ActiveVersions {
-        &self.row_cache().active_versions
     }
 }
 
@@ -210,11 +203,24 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        apply::tests::fixtures::{id, name_key, version},
-        model::{EndAction, VersionState},
-    };
+    use crate::model::{EndAction, NameHmac, VersionState};
     use std::thread;
+
+    fn id(byte: u8) -> SecretId {
+        SecretId([byte; 16])
+    }
+
+    fn name_key(byte: u8) -> NameKey {
+        NameKey {
+            namespace: NameHmac([1; 16]),
+            store: NameHmac([2; 16]),
+            name: NameHmac([byte; 16]),
+        }
+    }
+
+    fn version(number: u32) -> Version {
+        Version::new(number).expect("not 0")
+    }
 
     const UNLIMITED: VersionRecord = VersionRecord {
         state: VersionState::Enabled,

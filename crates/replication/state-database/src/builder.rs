@@ -1,6 +1,11 @@
 //! Builds a state from the key-value pairs and audit files of a backup.
 
-use super::{database::Database, digest::Digest, generation, table::Table, transaction::RUNNING_DIGEST_KEY};
+use super::{
+    database::Database,
+    digest::{Digest, RUNNING_DIGEST_KEY},
+    generation,
+    table::Table,
+};
 use conclave_audit_files::{FileId, FileWriter};
 use conclave_raft::codec;
 use rocksdb::WriteBatch;
@@ -10,7 +15,7 @@ use std::{
 };
 
 /// A state under construction. It must not be read before [`Self::finish`].
-pub(crate) struct StateBuilder {
+pub struct StateBuilder {
     database: Database,
     /// The audit file that is being written.
     file: Option<(FileId, FileWriter)>,
@@ -18,13 +23,13 @@ pub(crate) struct StateBuilder {
 
 impl StateBuilder {
     /// Creates the database in a directory that has no state.
-    pub(crate) fn begin(root: &Path) -> io::Result<Self> {
+    pub fn begin(root: &Path) -> io::Result<Self> {
         let database = Database::open(&generation::current(root)?)?;
         Ok(Self { database, file: None })
     }
 
     /// Writes pairs.
-    pub(crate) fn add<'p>(&self, pairs: impl Iterator<Item = (Table, &'p [u8], &'p [u8])>) -> io::Result<()> {
+    pub fn add<'p>(&self, pairs: impl Iterator<Item = (Table, &'p [u8], &'p [u8])>) -> io::Result<()> {
         let mut batch = WriteBatch::default();
         for (table, key, value) in pairs {
             batch.put_cf(self.database.family(table), key, value);
@@ -33,7 +38,7 @@ impl StateBuilder {
     }
 
     /// Appends to an audit file. A file must be complete before the next one begins.
-    pub(crate) fn append_to_file(&mut self, id: FileId, bytes: &[u8]) -> io::Result<()> {
+    pub fn append_to_file(&mut self, id: FileId, bytes: &[u8]) -> io::Result<()> {
         if let Some((_, previous)) = self.file.take_if(|(current, _)| *current != id) {
             previous.finish()?;
         }
@@ -48,7 +53,7 @@ impl StateBuilder {
 
     /// Stores the expected state digest and makes the state durable. The caller must verify the digest after
     /// opening the state.
-    pub(crate) fn finish(mut self, digest: &Digest) -> io::Result<()> {
+    pub fn finish(mut self, digest: &Digest) -> io::Result<()> {
         if let Some((_, last)) = self.file.take() {
             last.finish()?;
         }

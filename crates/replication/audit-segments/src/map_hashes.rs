@@ -1,9 +1,9 @@
-//! The hashes of the Merkle map of name keys, in memory (see [`crate::audit::name_key_map`] for the map).
+//! The hashes of the Merkle map of name keys, in memory (see [`crate::name_key_map`] for the map).
 //!
 //! A *bucket* is the subtree of all paths that share their first 16 bits. Only the buckets' hashes and the
 //! tree above them are held, in at most 4.2 MiB. A bucket's leaves are read again when it changes.
 
-use crate::audit::{
+use crate::{
     HASH_BYTES, NameKeyLeaf, NameKeyPath,
     name_key_map::{EMPTY_HASH, hash_children, subtree_hash},
 };
@@ -21,34 +21,35 @@ const ROOT: usize = 1;
 
 /// The map's nodes from the buckets up. A clone shares the chunks that neither side changes.
 #[derive(Clone, Default)]
-pub(crate) struct MapHashes {
+pub struct MapHashes {
     /// A missing chunk has only empty nodes.
     chunks: Vec<Option<Arc<[MapNode; CHUNK_NODES]>>>,
 }
 
 /// A subtree of the map, by its number of leaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum MapNode {
+pub enum MapNode {
     Empty,
     Single([u8; HASH_BYTES]),
     Several([u8; HASH_BYTES]),
 }
 
 /// The part of a proof that lies above the buckets.
-pub(super) struct UpperProof {
+pub struct UpperProof {
     /// The siblings from the root down. If there are fewer than [`BUCKET_BITS`], they are complete.
-    pub(super) siblings: Vec<[u8; HASH_BYTES]>,
+    pub siblings: Vec<[u8; HASH_BYTES]>,
     /// The bucket with all leaves of the subtree below those siblings; `None` if it is empty.
-    pub(super) bucket: Option<u16>,
+    pub bucket: Option<u16>,
 }
 
 /// The bucket that a path is in.
-pub(super) fn bucket_of(path: NameKeyPath) -> u16 {
+#[inline]
+pub fn bucket_of(path: NameKeyPath) -> u16 {
     u16::from_be_bytes([path.0[0], path.0[1]])
 }
 
 /// The first 8 bytes of the paths in the buckets `first..=last`.
-pub(super) fn path_prefixes(first: u16, last: u16) -> RangeInclusive<u64> {
+pub fn path_prefixes(first: u16, last: u16) -> RangeInclusive<u64> {
     let shift = 64 - BUCKET_BITS;
     let (start, last_start) = (u64::from(first) << shift, u64::from(last) << shift);
     start..=last_start + (u64::MAX >> BUCKET_BITS)
@@ -56,11 +57,11 @@ pub(super) fn path_prefixes(first: u16, last: u16) -> RangeInclusive<u64> {
 
 impl MapHashes {
     /// The root of the map.
-    pub(super) fn root(&self) -> [u8; HASH_BYTES] {
+    pub fn root(&self) -> [u8; HASH_BYTES] {
         self.node(ROOT).hash()
     }
 
-    pub(super) fn bucket(&self, bucket: u16) -> MapNode {
+    pub fn bucket(&self, bucket: u16) -> MapNode {
         self.node(BUCKETS + usize::from(bucket))
     }
 
@@ -83,7 +84,7 @@ impl MapHashes {
     }
 
     /// Follows a path down to its bucket, or to the first subtree that has at most one leaf.
-    pub(super) fn prove(&self, path: NameKeyPath) -> UpperProof {
+    pub fn prove(&self, path: NameKeyPath) -> UpperProof {
         let (mut number, mut siblings) = (ROOT, Vec::new());
         while number < BUCKETS {
             let left = 2 * number;
@@ -121,7 +122,7 @@ impl MapHashes {
 
 impl MapNode {
     /// Hashes the leaves of one bucket, which must be sorted by path and distinct.
-    pub(super) fn of_bucket(leaves: &[NameKeyLeaf]) -> Self {
+    pub fn of_bucket(leaves: &[NameKeyLeaf]) -> Self {
         match leaves {
             [] => Self::Empty,
             [leaf] => Self::Single(leaf.hash),

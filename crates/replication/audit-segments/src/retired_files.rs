@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The retired files of one state.
 #[derive(Default)]
-pub(crate) struct RetiredFiles(Mutex<Waiting>);
+pub struct RetiredFiles(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
@@ -30,11 +30,11 @@ struct RetiredFile {
 }
 
 /// Prevents further deletions until it is dropped.
-pub(crate) struct DeletionPause<'r>(&'r RetiredFiles);
+pub struct DeletionPause<'r>(&'r RetiredFiles);
 
 impl RetiredFiles {
     /// Adds files that the state at `index` no longer names. That state must have been written.
-    pub(crate) fn add(&self, index: u64, files: Vec<Arc<AuditFile>>) {
+    pub fn add(&self, index: u64, files: Vec<Arc<AuditFile>>) {
         self.lock()
             .files
             .extend(files.into_iter().map(|file| RetiredFile {
@@ -45,25 +45,25 @@ impl RetiredFiles {
     }
 
     /// Deletes the files that were retired up to `index`, which is now durable.
-    pub(crate) fn release_flushed(&self, index: u64) {
+    pub fn release_flushed(&self, index: u64) {
         self.change_and_release(|state| state.flushed_index = state.flushed_index.max(Some(index)));
     }
 
     /// Keeps every file of the flushed state, and of all later ones, so that a snapshot can link them.
-    pub(crate) fn pause_deletion(&self) -> DeletionPause<'_> {
+    pub fn pause_deletion(&self) -> DeletionPause<'_> {
         self.lock().pauses += 1;
         DeletionPause(self)
     }
 
     /// Records that a snapshot of the state at `index` was taken.
-    pub(crate) fn record_snapshot(&self, index: u64) {
+    pub fn record_snapshot(&self, index: u64) {
         let is_needed = |entry: &RetiredFile| entry.index > index || entry.file.is_some();
         self.lock().files.retain(is_needed);
     }
 
     /// Size of the files that were retired since the last snapshot. That snapshot has hard links to most of
     /// them, so only the next one frees their space.
-    pub(crate) fn size_bytes(&self) -> u64 {
+    pub fn size_bytes(&self) -> u64 {
         self.lock().files.iter().map(|entry| entry.size_bytes).sum()
     }
 

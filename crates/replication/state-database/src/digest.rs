@@ -15,6 +15,8 @@ pub const DIGEST_INTERVAL: u64 = 256;
 
 /// Maximum number of saved digests.
 pub const SAVED_DIGESTS_MAX: u64 = 64;
+/// The key of the running digest in its table.
+pub const RUNNING_DIGEST_KEY: &[u8] = b"running";
 
 /// The state digest from a full scan, next to the running digest. They match if the stored state is intact.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,20 +31,22 @@ pub struct ScannedDigest {
 
 /// A multiset hash of stored pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Digest([u64; 4]);
+pub struct Digest([u64; 4]);
 
 /// One stored pair's summand in the digest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct DigestTerm([u64; 4]);
+pub struct DigestTerm([u64; 4]);
 
 impl Digest {
     /// Adds a stored pair.
-    pub(crate) fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
+    #[inline]
+    pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         self.add_term(DigestTerm::of(table, key, value));
     }
 
     /// Adds a pair's term.
-    pub(crate) fn add_term(&mut self, term: DigestTerm) {
+    #[inline]
+    pub fn add_term(&mut self, term: DigestTerm) {
         let mut carry = 0;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
             let sum = u128::from(*limb) + u128::from(term) + carry;
@@ -52,12 +56,13 @@ impl Digest {
     }
 
     /// Adds all pairs of another digest.
-    pub(super) fn add_all(&mut self, other: Self) {
+    pub fn add_all(&mut self, other: Self) {
         self.add_term(DigestTerm(other.0));
     }
 
     /// Subtracts a pair's term.
-    pub(crate) fn remove_term(&mut self, term: DigestTerm) {
+    #[inline]
+    pub fn remove_term(&mut self, term: DigestTerm) {
         let mut borrow = false;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
             let (difference, underflow) = limb.overflowing_sub(term);
@@ -68,7 +73,7 @@ impl Digest {
     }
 
     /// The digest as bytes, little-endian.
-    pub(crate) fn to_bytes(self) -> [u8; 32] {
+    pub fn to_bytes(self) -> [u8; 32] {
         let mut bytes = [0; 32];
         for (chunk, limb) in bytes.chunks_exact_mut(8).zip(self.0) {
             chunk.copy_from_slice(&limb.to_le_bytes());
@@ -87,7 +92,7 @@ impl fmt::Debug for Digest {
 
 impl DigestTerm {
     /// Hashes a pair.
-    pub(crate) fn of(table: Table, key: &[u8], value: &[u8]) -> Self {
+    pub fn of(table: Table, key: &[u8], value: &[u8]) -> Self {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&[table as u8]);
         hasher.update(&(key.len() as u64).to_le_bytes());

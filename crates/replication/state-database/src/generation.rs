@@ -17,7 +17,7 @@ const POINTER: &str = "current";
 const PREFIX: &str = "generation-";
 
 /// The directory of the generation in use. Creates the first generation if `root` is empty.
-pub(super) fn current(root: &Path) -> io::Result<PathBuf> {
+pub fn current(root: &Path) -> io::Result<PathBuf> {
     create_directory_durably(root)?;
     let pointer = root.join(POINTER);
     match fs::read_to_string(&pointer) {
@@ -43,7 +43,7 @@ pub(super) fn current(root: &Path) -> io::Result<PathBuf> {
 
 /// Copies `directory` to the next generation, switches to it and returns its path. `directory` must be on the
 /// same file system, and is not changed.
-pub(super) fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<PathBuf> {
+pub fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<PathBuf> {
     let before = current.file_name().and_then(|name| number(name.to_str()?));
     let before = before.ok_or_else(|| corruption_error(current, "it is not a generation directory"))?;
     let name = format!("{PREFIX}{}", before + 1);
@@ -60,7 +60,7 @@ pub(super) fn replace(root: &Path, current: &Path, directory: &Path) -> io::Resu
 
 /// Copies the flushed state in `root` to a new state in `to`, on the same file system. `root` must not be
 /// open, and is not changed.
-pub(crate) fn copy(root: &Path, to: &Path) -> io::Result<()> {
+pub fn copy(root: &Path, to: &Path) -> io::Result<()> {
     copy_checkpoint(&current(root)?, to)
 }
 

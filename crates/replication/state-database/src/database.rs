@@ -12,7 +12,6 @@ use super::{
     rows::Row,
     table::Table,
 };
-use crate::metric_definitions::STATE_ROWS_READ;
 use conclave_raft::{codec, storage::database_metrics::DatabaseMetrics};
 use rocksdb::{
     ColumnFamily, DB, DBRawIterator, FlushOptions, Options, ReadOptions, WriteBatch, WriteOptions,
@@ -32,23 +31,25 @@ use tokio::sync::Notify;
 
 const LOG_TARGET: &str = "conclave_cluster::state::database";
 
+/// The metric that counts rows read.
+pub const STATE_ROWS_READ: &str = "conclave_state_rows_read_total";
+
 /// The value of [`STATE_ROWS_READ`]. Rows are read before a metrics recorder is installed, so it is exported at each scrape.
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
 
-#[cfg(test)]
 thread_local! {
-    /// This thread's share of [`ROWS_READ`], which other tests of the same process do not change.
-    pub(crate) static ROWS_READ_BY_THREAD: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+    /// This thread's share of `ROWS_READ`. For tests, because others in the same process do not change it.
+    pub static ROWS_READ_BY_THREAD: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-pub(super) fn count_row_read() {
-    #[cfg(test)]
+#[inline]
+pub fn count_row_read() {
     ROWS_READ_BY_THREAD.set(ROWS_READ_BY_THREAD.get() + 1);
     ROWS_READ.fetch_add(1, Ordering::Relaxed);
 }
 
 /// An open database. The store serializes writers; readers are concurrent.
-pub(crate) struct Database {
+pub struct Database {
     rocks: DB,
     // Dropped after `rocks`, so that the files are deleted only after the database is closed.
     files: Files,
@@ -57,7 +58,7 @@ pub(crate) struct Database {
 
 impl Database {
     /// Opens the database in a directory, creating it if needed.
-    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+    pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut families = stored_families(directory);
         families.extend(Table::ALL.map(|table| table.name().to_owned()));
@@ -73,12 +74,12 @@ impl Database {
 
     /// Opens an existing database without changing its files. One that an older version wrote may lack tables
     /// ([`Self::has`]).
-    pub(crate) fn open_read_only(directory: &Path) -> io::Result<Self> {
+    pub fn open_read_only(directory: &Path) -> io::Result<Self> {
         Self::open_families_read_only(directory, stored_families(directory))
     }
 
     /// Like [`Self::open_read_only`], but cheaper, because it opens only these tables. They must exist.
-    pub(crate) fn open_tables_read_only(directory: &Path, tables: &[Table]) -> io::Result<Self> {
+    pub fn open_tables_read_only(directory: &Path, tables: &[Table]) -> io::Result<Self> {
         let names = tables.iter().map(|table| table.name());
         let names = names.chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
         Self::open_families_read_only(directory, names.map(str::to_owned).collect())
@@ -99,27 +100,22 @@ impl Database {
     }
 
     /// The database's directory.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.files.directory
     }
 
     /// Marks the files for deletion once the last reader is gone.
-    pub(crate) fn retire(&self) {
+    pub fn retire(&self) {
         self.files.is_retired.store(true, Ordering::Release);
     }
 
     /// The latest value of a key.
-    pub(crate) fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
+    pub fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
         self.get_with(table, key, &row_read_options(table))
     }
 
     /// The value of a key, in the snapshot in `options` if there is one.
-    pub(super) fn get_with(
-        &self,
-        table: Table,
-        key: &[u8],
-        options: &ReadOptions,
-    ) -> io::Result<Option<Row>> {
+    pub fn get_with(&self, table: Table, key: &[u8], options: &ReadOptions) -> io::Result<Option<Row>> {
         self.rocks
             .get_pinned_cf_opt(self.family(table), key, options)
             .map(|value| value.as_deref().map(Row::from))
@@ -127,7 +123,7 @@ impl Database {
     }
 
     /// Visits keys of a table, of the snapshot in `options` if there is one.
-    pub(crate) fn cursor(
+    pub fn cursor(
         &self,
         table: Table,
         range: &KeyRange,
@@ -150,7 +146,7 @@ impl Database {
     }
 
     /// Visits the latest keys of a table in order, without filling the block cache or counting the rows.
-    pub(crate) fn scan_uncached(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
+    pub fn scan_uncached(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         let mut cursor = self.cursor(table, range, Direction::Ascending, options);
@@ -159,7 +155,7 @@ impl Database {
     }
 
     /// Writes a batch atomically, to memory only: the Raft log is the durable copy.
-    pub(crate) fn write(&self, batch: WriteBatch) -> io::Result<()> {
+    pub fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         self.rocks
@@ -168,7 +164,7 @@ impl Database {
     }
 
     /// Flushes all memtables durably, while other writes continue. A failure must not be retried.
-    pub(crate) fn flush(&self) -> io::Result<()> {
+    pub fn flush(&self) -> io::Result<()> {
         let families = Table::ALL.map(|table| self.family(table));
         self.rocks
             .flush_cfs_opt(&families, &FlushOptions::default())
@@ -177,7 +173,7 @@ impl Database {
 
     /// Creates a RocksDB checkpoint (hard links) in `directory`, which must not exist, while other writes
     /// continue. It holds the state as of the last flush, like the directory after a crash.
-    pub(crate) fn checkpoint_flushed(&self, directory: &Path) -> io::Result<()> {
+    pub fn checkpoint_flushed(&self, directory: &Path) -> io::Result<()> {
         /// RocksDB flushes first if its write-ahead log has this size.
         const NEVER_FLUSH: u64 = u64::MAX;
         Checkpoint::new(&self.rocks)
@@ -186,7 +182,7 @@ impl Database {
     }
 
     /// Exports the tables' metrics.
-    pub(crate) fn show_metrics(&self) {
+    pub fn show_metrics(&self) {
         metrics::counter!(STATE_ROWS_READ).absolute(ROWS_READ.load(Ordering::Relaxed));
         self.metrics.show(Table::ALL.map(|table| {
             let property = move |name: &str| {
@@ -198,12 +194,12 @@ impl Database {
     }
 
     /// One of RocksDB's numeric properties of a table.
-    pub(crate) fn int_property(&self, table: Table, name: &rocksdb::properties::PropName) -> Option<u64> {
+    pub fn int_property(&self, table: Table, name: &rocksdb::properties::PropName) -> Option<u64> {
         self.rocks.property_int_value_cf(self.family(table), name).ok()?
     }
 
     /// Approximate size of a table's rows, in files and in memory.
-    pub(crate) fn approximate_bytes(&self, table: Table) -> u64 {
+    pub fn approximate_bytes(&self, table: Table) -> u64 {
         let figure = |name| self.int_property(table, name).unwrap_or(0);
         figure(rocksdb::properties::ESTIMATE_LIVE_DATA_SIZE)
             + figure(rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES)
@@ -211,29 +207,30 @@ impl Database {
     }
 
     /// RocksDB itself, for snapshots.
-    pub(super) fn rocks(&self) -> &DB {
+    #[inline]
+    pub fn rocks(&self) -> &DB {
         &self.rocks
     }
 
     /// Whether the database has this table.
-    pub(crate) fn has(&self, table: Table) -> bool {
+    pub fn has(&self, table: Table) -> bool {
         self.rocks.cf_handle(table.name()).is_some()
     }
 
     /// A table's column family.
-    pub(super) fn family(&self, table: Table) -> &ColumnFamily {
+    pub fn family(&self, table: Table) -> &ColumnFamily {
         self.rocks
             .cf_handle(table.name())
             .expect("every table was opened as a column family")
     }
 
     /// Decodes a stored row. A failure is corruption.
-    pub(crate) fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
+    pub fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
         codec::decode(row).map_err(|error| self.corruption_error(table, &error.to_string()))
     }
 
     /// Builds the error for corruption in a table.
-    pub(crate) fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
+    pub fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
@@ -256,30 +253,31 @@ impl Database {
     }
 
     /// Has `notify` notified whenever a read finds a corrupt table file.
-    pub(super) fn on_corruption(&self, notify: Arc<Notify>) {
+    pub fn on_corruption(&self, notify: Arc<Notify>) {
         let _ = self.files.on_corruption.set(notify);
     }
 
     /// Whether a read has found a corrupt table file since the last call.
-    pub(super) fn take_suspicion(&self) -> bool {
+    pub fn take_suspicion(&self) -> bool {
         self.files.is_suspect.swap(false, Ordering::SeqCst)
     }
 }
 
 /// Visits keys in order.
-pub(crate) struct Cursor<'d> {
+pub struct Cursor<'d> {
     database: &'d Database,
     table: Table,
     iterator: DBRawIterator<'d>,
     direction: Direction,
     is_started: bool,
     /// Whether its rows count in [`STATE_ROWS_READ`].
-    pub(super) is_counted: bool,
+    pub is_counted: bool,
 }
 
 impl Cursor<'_> {
     /// The next pair, or `None` at the end.
-    pub(crate) fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
+    #[expect(clippy::should_implement_trait, reason = "the pair borrows from the cursor")]
+    pub fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         match (self.is_started, self.direction) {
             (false, Direction::Ascending) => self.iterator.seek_to_first(),
             (false, Direction::Descending) => self.iterator.seek_to_last(),
@@ -290,7 +288,7 @@ impl Cursor<'_> {
     }
 
     /// The first pair at or beyond `key` in the cursor's direction.
-    pub(crate) fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
+    pub fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         match self.direction {
             Direction::Ascending => self.iterator.seek(key),
             Direction::Descending => self.iterator.seek_for_prev(key),
@@ -307,7 +305,8 @@ impl Cursor<'_> {
     }
 
     /// The pair that was visited last.
-    pub(crate) fn current(&self) -> io::Result<Option<(&[u8], &[u8])>> {
+    #[inline]
+    pub fn current(&self) -> io::Result<Option<(&[u8], &[u8])>> {
         match self.iterator.item() {
             Some(pair) => Ok(Some(pair)),
             None => match self.iterator.status() {

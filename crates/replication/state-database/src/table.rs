@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub enum Table {
     /// [`super::meta::Meta`] and the membership.
     Meta = 0,
-    /// Name key (48) → [`super::inline_secret::NameKeyRow`].
+    /// Name key (48) → `NameKeyRow`.
     Place = 1,
     /// Secret ID (16) → `SecretRecord`. Inline fields in the name key's row override it.
     Secret = 2,
@@ -44,7 +44,7 @@ pub enum Table {
     ChangedPlace = 15,
     /// Index (8) → `SavedRoots`.
     AuditRoots = 16,
-    /// Name key (48) → [`crate::audit::PrunedPreimage`].
+    /// Name key (48) → `PrunedPreimage`.
     LastPruned = 17,
     /// Secret ID (16) → [`super::rows::VersionCount`], if there are many versions and the count is not
     /// inline.
@@ -115,6 +115,7 @@ impl Table {
     ];
 
     /// The column family's name.
+    #[inline]
     pub fn name(self) -> &'static str {
         match self {
             Self::Meta => "meta",
@@ -152,12 +153,14 @@ impl Table {
     }
 
     /// Whether the state digest covers the table.
+    #[inline]
     pub fn is_digested(self) -> bool {
         self != Self::Digest
     }
 
     /// Position in [`Self::ALL`].
-    pub(super) fn position(self) -> usize {
+    #[inline]
+    pub fn position(self) -> usize {
         self as usize
     }
 }
