@@ -2,7 +2,7 @@
 //! crate.
 //!
 //! Above all, `conclave-cluster` and the crates below it have no cipher for data (rule 1 of
-//! docs/architecture.md). TLS between nodes is left to rustls.
+//! docs/dev/rules.md). TLS between nodes is left to rustls.
 
 use conclave_testkit::repository;
 use serde_json::Value;
@@ -51,17 +51,23 @@ const FORBIDDEN_WORDS: [&str; 8] = [
     "../src/",
     "../crates/",
 ];
-/// The crates that handle only ciphertext, and their directories.
-const CIPHERTEXT_ONLY: [(&str, &str); 8] = [
-    ("conclave-audit-files", "crates/replication/audit-files"),
-    ("conclave-audit-retention", "crates/base/audit-retention"),
-    ("conclave-backoff", "crates/base/backoff"),
-    ("conclave-cluster", "cluster"),
-    ("conclave-files", "crates/base/files"),
-    ("conclave-raft", "raft"),
-    ("conclave-state-machine", "crates/replication/state-machine"),
-    ("conclave-state-types", "crates/replication/state-types"),
+/// The only crates outside its group that the replication layer may use.
+const BASE_WITHOUT_CIPHER: [&str; 3] = ["conclave-audit-retention", "conclave-backoff", "conclave-files"];
+/// The groups in `crates`, lowest first. A crate depends only on its own group and on earlier ones.
+const GROUPS: [&str; 10] = [
+    "base",
+    "formats",
+    "replication",
+    "services",
+    "apis",
+    "engines",
+    "auth",
+    "client",
+    "commands",
+    "tools",
 ];
+/// The groups of the client for laptops. They depend only on each other.
+const CLIENT_GROUPS: [&str; 4] = ["base", "formats", "client", "commands"];
 /// Every crate of the server depends on this one, so a package without it is not recompiled when the server changes.
 const LOWEST_SERVER_CRATE: &str = "conclave-raft";
 /// Libraries that only the server needs, and that would slow down the build of the client for laptops.
@@ -120,6 +126,11 @@ fn a_forbidden_dependency_is_found() {
         ("conclave-cli-io", "conclave-audit"),
         ("conclave-cli-portable", "conclave-dev"),
         ("conclave-cli-run", "procfs"),
+        ("conclave-jobs", "conclave-x509"),
+        ("conclave-vault", "conclave-operations"),
+        ("conclave-vault-kv", "conclave-vault-auth-userpass"),
+        ("conclave-monitor", "conclave-console"),
+        ("conclave-migration", "conclave-audit-files"),
     ] {
         let mut metadata = metadata.clone();
         add_dependency(&mut metadata, from, to);
@@ -131,8 +142,17 @@ fn a_forbidden_dependency_is_found() {
 }
 
 #[test]
+fn crates_has_only_the_groups() {
+    let groups = GROUPS.map(|group| repository().join("crates").join(group));
+    assert_eq!(
+        BTreeSet::from_iter(entries(&repository().join("crates"))),
+        BTreeSet::from(groups)
+    );
+}
+
+#[test]
 fn ciphertext_only_crates_use_no_cipher_for_data() {
-    let sources = CIPHERTEXT_ONLY.map(|(_, directory)| repository().join(directory));
+    let sources = Vec::from_iter(ciphertext_only_crates().into_values());
     assert_eq!(source_violations(&sources), Vec::<String>::new());
 
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -144,11 +164,11 @@ fn ciphertext_only_crates_use_no_cipher_for_data() {
 #[test]
 fn the_client_has_linux_only_code_in_one_crate() {
     let dependencies = Dependencies::read(&metadata());
+    let crates = crates_by_name();
     let packages = dependencies.all("conclave-cli-standalone").into_iter();
-    let names = packages.filter_map(|package| package.strip_prefix("conclave-"));
-    let directories = names
-        .filter(|name| *name != "platform")
-        .map(|name| repository().join("crates").join(name).join("src"));
+    let directories = packages
+        .filter(|name| name.starts_with("conclave-") && *name != "conclave-platform")
+        .map(|name| crates[name].join("src"));
     let files: Vec<_> = directories
         .flat_map(|directory| source_files(&directory))
         .collect();
@@ -189,10 +209,10 @@ fn the_features_package_enables_what_the_workspace_does() {
     );
 }
 
-/// `.cargo/config.toml` has the reason.
+/// `Cargo.toml` has the reason.
 #[test]
 fn no_dependency_of_the_request_path_is_unoptimized() {
-    let config = read(&repository().join(".cargo/config.toml"));
+    let config = read(&repository().join("Cargo.toml"));
     let lines = config.lines();
     let unoptimized: BTreeSet<_> = lines
         .filter_map(|line| line.strip_suffix(".opt-level = 0"))
@@ -232,6 +252,18 @@ fn every_library_states_the_supported_api() {
         .filter(|file| file.is_file() && !read(file).lines().any(|line| line == API_STATEMENT))
         .collect();
     assert!(silent.is_empty(), "add this line to {silent:?}:\n{API_STATEMENT}");
+}
+
+/// `test = false` saves a test program, and would silently drop a test that is added later.
+#[test]
+fn a_crate_without_a_test_program_has_no_tests() {
+    for (name, directory) in crates_by_name() {
+        if read(&directory.join("Cargo.toml")).contains("\ntest = false") {
+            let files = source_files(&directory.join("src"));
+            let has_tests = files.iter().any(|file| read(file).contains("cfg(test)"));
+            assert!(!has_tests, "remove `test = false` from {name}");
+        }
+    }
 }
 
 /// A crate is compiled as a whole, so its size determines how long an edit takes to test.
@@ -376,10 +408,31 @@ fn dependency_violations(metadata: &Value) -> Vec<String> {
         violations.extend(forbidden.map(|dependency| format!("{name} depends on {dependency}")));
     };
 
-    let ciphertext_only = CIPHERTEXT_ONLY.map(|(name, _)| name);
-    for name in ciphertext_only {
+    let crates = crates_by_name();
+    let rank = |group| GROUPS.iter().position(|known| *known == group);
+    for (name, directory) in &crates {
+        let own = group_of(directory);
+        // Its `Call` has the keyring and can propose. `conclave-service` re-exports only what authorizes and audits.
+        if !["conclave-leases", "conclave-mounts", "conclave-service"].contains(&name.as_str()) {
+            forbid(name, dependencies.direct(name), &|other| {
+                other == "conclave-operations"
+            });
+        }
+        forbid(name, dependencies.direct(name), &|other| {
+            crates
+                .get(other)
+                .map(|directory| group_of(directory))
+                .is_some_and(|group| {
+                    rank(group) > rank(own)
+                        || (CLIENT_GROUPS.contains(&own) && !CLIENT_GROUPS.contains(&group))
+                })
+        });
+    }
+
+    let ciphertext_only = ciphertext_only_crates();
+    for name in ciphertext_only.keys() {
         forbid(name, dependencies.all(name), &|other| {
-            let is_above = other.starts_with("conclave") && !ciphertext_only.contains(&other);
+            let is_above = other.starts_with("conclave") && !ciphertext_only.contains_key(other);
             is_above || other == "conclave-cluster" || CIPHERS.contains(&other)
         });
         forbid(name, dependencies.direct(name), &|other| {
@@ -512,14 +565,37 @@ fn source_violations(folders: &[PathBuf]) -> Vec<String> {
 
 /// The directories of the crates that make up the binary.
 fn product_crates() -> Vec<PathBuf> {
-    let mut directories = entries(&repository().join("crates"));
+    let directories = crates_by_name().into_values();
+    directories.chain([repository().to_owned()]).collect()
+}
+
+/// The directory of each of those crates but the root. A package is named after its directory.
+fn crates_by_name() -> BTreeMap<String, PathBuf> {
+    let groups = entries(&repository().join("crates"));
+    let mut directories: Vec<_> = groups.iter().flat_map(|group| entries(group)).collect();
+    directories.extend(groups);
+    directories.extend(["cluster", "raft"].map(|name| repository().join(name)));
     directories.retain(|directory| directory.join("Cargo.toml").is_file());
-    directories.extend([
-        repository().to_owned(),
-        repository().join("cluster"),
-        repository().join("raft"),
-    ]);
+    assert!(directories.len() > 90, "{directories:?}");
+    let name = |directory: &Path| format!("conclave-{}", directory.file_name().expect("a name").display());
     directories
+        .into_iter()
+        .map(|directory| (name(&directory), directory))
+        .collect()
+}
+
+fn ciphertext_only_crates() -> BTreeMap<String, PathBuf> {
+    let mut crates = crates_by_name();
+    crates.retain(|name, directory| {
+        group_of(directory) == "replication" || BASE_WITHOUT_CIPHER.contains(&name.as_str())
+    });
+    crates
+}
+
+/// `raft` and `cluster` are outside `crates`, and count as replication.
+fn group_of(directory: &Path) -> &'static str {
+    let contains = |group: &&str| directory.starts_with(repository().join("crates").join(group));
+    GROUPS.into_iter().find(contains).unwrap_or("replication")
 }
 
 fn source_files(directory: &Path) -> Vec<PathBuf> {
