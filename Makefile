@@ -1,16 +1,16 @@
-# `make dev` and `make test` both build with the release profile, and link a prebuilt RocksDB if one is available
+# `make dev` and `make test` both build with the dev profile, and link a prebuilt RocksDB if one is available
 # (CONCLAVE_COMPILE_ROCKSDB=1 compiles it instead). Packages and benchmarks use the distribution profile.
 
 .DEFAULT_GOAL := help
-BUILT = $(or $(CARGO_TARGET_DIR),target)/release
-PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
+BUILT = $(or $(CARGO_TARGET_DIR),target)/debug
+RELEASE = $(or $(CARGO_TARGET_DIR),target)/release
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
 PACKAGES = $(or $(CARGO_TARGET_DIR),target)/debian
 ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
 TESTED_PROGRAM = $(or $(CONCLAVE_TESTED_PROGRAM),$(BUILT)/conclave)
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev docs client check-macos test test-all test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-and-binary needs
+.PHONY: help dev docs client check-macos test test-all release-check scale upgrade test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-and-binary needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -45,6 +45,8 @@ SECONDS ?= 60
 TARGET ?=
 # A bug to plant in the product, to check that the simulation finds it, as in: make simulate PLANT=LogNotSynced
 PLANT ?=
+# The steps of `make release-check`, as in: make release-check STEPS="jepsen planted". STEPS=--list shows their state.
+STEPS ?=
 # The destination of `make install`, as in: make install PREFIX=/usr DESTDIR=/tmp/image
 PREFIX ?= /usr/local
 DESTDIR ?=
@@ -56,6 +58,7 @@ help:
 	@echo '  make client                 build the client for laptops, without the server: target/release/conclave-client'
 	@echo '  make test                   run the unit, API and CLI tests; select some with TEST="--test product streams::"'
 	@echo '  make test-all               also run fault and stress tests, long simulations and third-party clients'
+	@echo '  make release-check          run all that a release needs, for hours; resumes on the same commit (needs root)'
 	@echo '  make lint                   run rustfmt and clippy, with warnings denied'
 	@echo '  make docs                   build the manual as a static site in target/site, and check its links (needs micromamba)'
 	@echo '  make check-macos            type-check the client for macOS on ARM64'
@@ -65,10 +68,12 @@ help:
 	@echo '  make test-console           test every page of the web console in Chromium; make test-all has only the core tests'
 	@echo '  make first-day              set up a team by CLI and in the console, with a real OIDC provider and Kubernetes'
 	@echo '  make openbao OPENBAO=PATH   test an import from OpenBao; PATH is its bao binary'
+	@echo '  make upgrade                test a rolling upgrade from the last release, and its CLI against this build'
 	@echo '  make helm-rollout           test rolling updates of the Helm chart against a real Kubernetes API server'
 	@echo '  make quick-start            run docs/quick-start.md with the Debian package, in network namespaces (needs root)'
 	@echo 'Search for bugs:'
 	@echo '  make stress                 run the stress tests for a minute each, three times as long as make test-all does'
+	@echo '  make scale                  run the tests with very much data, and those that measure'
 	@echo '  make jepsen                 inject faults into real nodes for a few minutes and check the history (needs root)'
 	@echo '  make soak HOURS=n           the same for hours, with every fault and combinations of them (needs root)'
 	@echo '  make regions                rehearse the loss of a region across network namespaces (needs root)'
@@ -96,7 +101,7 @@ deps:
 needs: deps
 
 dev: deps
-	cargo build --release --workspace --bin conclave
+	RUSTC_WRAPPER="$${RUSTC_WRAPPER-$(CURDIR)/scripts/rustc-for-development}" cargo build --workspace --bin conclave
 	@$(BUILT)/conclave dev $(DEV)
 
 # Selecting only this package keeps the server from enabling features in its dependencies. It needs nothing from `deps`.
@@ -118,25 +123,37 @@ test: deps
 test-all: deps
 	@CONCLAVE_STRESS_SECONDS=$(or $(STRESS_SECONDS),20) scripts/test --all-tiers $(TEST)
 
+release-check:
+	@scripts/release-check $(STEPS)
+
 stress: deps
 	@CONCLAVE_STRESS_SECONDS=$(or $(STRESS_SECONDS),60) scripts/test --test product --test faults stress:: guessing::
 	@scripts/test --test databases -- --ignored leases::
 
+# The names of `#[ignore]`d tests, by the target that runs them.
+CLIENT_TESTS = vault::clients:: scaleway::clients:: crud::decision_point:: import_vault:: bridges::collectors:: \
+  import::everything:: provider::programs::
+REFERENCE_TESTS = manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver:: \
+  drivers::mysql::mysql_ database_drivers::mysql_ ::reference:: ldap::active_directory:: github::failures::
+# Child processes of other tests, and generators of fixtures.
+NOT_TESTS = one_seed fatal_log:: panics:: ::hold_a_log ::another_machine _on_request
+
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: deps
-	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault:: bridges::collectors::
-	@scripts/test --test logins -- --ignored import::everything:: provider::programs::
+	@scripts/test --test product --test logins -- --ignored $(CLIENT_TESTS)
 
 # Tests against a real Vault 2.0, Vault Agent, kube-apiserver and MySQL, from conda-forge.
 references: deps
-	@scripts/test --test product -- --ignored manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver::
-	@scripts/test --test databases --test white_box -- --ignored drivers::mysql::mysql_ database_drivers::mysql_
-	@scripts/test --test logins -- --ignored ::reference:: ldap::active_directory:: github::failures::
+	@scripts/test --test product --test databases --test white_box --test logins -- --ignored $(REFERENCE_TESTS)
+
+# Every other ignored test, so that `make release-check` misses none.
+scale: deps
+	@scripts/test -- --ignored $(addprefix --skip ,$(CLIENT_TESTS) $(REFERENCE_TESTS) $(NOT_TESTS) many_seeds_hold)
 
 browser-and-binary: deps
 	@scripts/install-console-deps
 	@test -x "$${CONCLAVE_CHROMIUM:-/usr/bin/chromium}" || scripts/install-bridge-deps
-	cargo build --release --workspace --bin conclave
+	cargo build --workspace --bin conclave
 
 test-console: browser-and-binary
 	@CONCLAVE_TESTED_PROGRAM="$(TESTED_PROGRAM)" npm --prefix console test
@@ -164,8 +181,8 @@ bench: deps
 # The load generator shares the CPUs with the nodes, so it is optimized too.
 bench-compare: deps
 	@test -x "$(BEFORE)" && test -x "$(AFTER)" || { echo 'Name two conclave binaries: make bench-compare BEFORE=PATH AFTER=PATH' >&2; exit 2; }
-	cargo build --profile profiling --workspace --bin conclave-benchmark
-	@scripts/with-max-open-files $(PROFILING)/conclave-benchmark compare "$(BEFORE)" "$(AFTER)" $(BENCH)
+	cargo build --release --workspace --bin conclave-benchmark
+	@scripts/with-max-open-files $(RELEASE)/conclave-benchmark compare "$(BEFORE)" "$(AFTER)" $(BENCH)
 
 bench-hour: deps
 	@scripts/install-bench-deps
@@ -178,31 +195,31 @@ bench-siem: deps
 # The harness's exit code 2 (too few operations for a verdict) is also a failure. See docs/dev/testing.md.
 jepsen: deps
 	@scripts/install-jepsen-deps
-	cargo build --release --workspace --bin conclave --bin conclave-jepsen
+	cargo build --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-max-open-files $(BUILT)/conclave-jepsen run $(JEPSEN)
 
 # Builds a separate binary with planted bugs, and checks that the harness finds each. The normal binary is rebuilt
 # before anything runs.
 planted: deps
 	@scripts/install-jepsen-deps
-	cargo build --release --workspace --bin conclave --features conclave/planted-faults
+	cargo build --workspace --bin conclave --features conclave/planted-faults
 	cp $(BUILT)/conclave $(BUILT)/conclave-with-planted-faults
-	cargo build --release --workspace --bin conclave --bin conclave-jepsen
+	cargo build --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-max-open-files $(BUILT)/conclave-jepsen planted --conclave $(BUILT)/conclave-with-planted-faults
 
 soak: deps
 	@scripts/install-jepsen-deps
-	cargo build --release --workspace --bin conclave --bin conclave-jepsen
+	cargo build --workspace --bin conclave --bin conclave-jepsen
 	@scripts/with-max-open-files $(BUILT)/conclave-jepsen soak --hours $(HOURS) $(JEPSEN)
 
 # A failing seed prints the command that replays it. SIMULATE_TRACE=file writes every event of one seed.
 simulate: deps
 	SIMULATE_FIRST=$(or $(SEED),$(FIRST)) SIMULATE_SEEDS=$(if $(SEED),1,$(SEEDS)) SIMULATE_PLANT=$(PLANT) \
-	  scripts/with-max-open-files cargo test --release --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
+	  scripts/with-max-open-files cargo test --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
 
 # `scripts/fuzz seeds` and `scripts/fuzz keep` maintain the corpora. See docs/dev/testing.md.
 fuzz: deps
-	cargo build --release --workspace --bin conclave
+	cargo build --workspace --bin conclave
 	@scripts/fuzz $(SECONDS) $(TARGET)
 
 # Property tests have a fixed seed in `make test`. This runs them with a random one, or with SEED.
@@ -210,12 +227,18 @@ properties: deps
 	@seed=$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')); echo "replay with: make properties SEED=$$seed"; \
 	  PROPTEST_RNG_SEED=$$seed $(MAKE) test
 
+# The first run also builds the last release.
+upgrade: deps
+	cargo build --workspace --bin conclave
+	python="$$(scripts/install-tool python)" && PATH="$$python/bin:$$PATH" tests/upgrade.sh
+	tests/compatibility/commands/replay.py "$$(scripts/build-baseline --dev)" $(BUILT)/conclave
+
 helm-rollout: deps
-	cargo build --release --workspace --bin conclave
+	cargo build --workspace --bin conclave
 	tests/helm-rollout.sh
 
 regions: deps
-	cargo build --release --workspace --bin conclave
+	cargo build --workspace --bin conclave
 	tests/regions.py
 
 quick-start: $(if $(PACKAGE),,package)
@@ -223,7 +246,7 @@ quick-start: $(if $(PACKAGE),,package)
 
 lint: deps
 	cargo fmt --all --check
-	cargo clippy --release --workspace --all-targets -- -D warnings
+	cargo clippy --workspace --all-targets -- -D warnings
 
 # The client is built alone, so that the server enables no feature in its dependencies, and first, because it fails sooner.
 # tests/release.sh tests the result.

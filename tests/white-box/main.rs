@@ -16,6 +16,7 @@ mod guides;
 mod installers;
 #[path = "../support/lone_node.rs"]
 mod lone_node;
+mod release_check;
 mod release_files;
 mod released;
 mod released_build_names;

@@ -13,7 +13,7 @@ use std::{
 
 const REQUIRE_VARIABLE: &str = "CONCLAVE_REQUIRE_CONSOLE";
 /// The paths in the repository on which the bundle depends.
-const INPUTS: [&str; 7] = [
+const INPUTS: [&str; 8] = [
     "console/build.mjs",
     "console/package.json",
     "console/package-lock.json",
@@ -21,6 +21,7 @@ const INPUTS: [&str; 7] = [
     "console/tsconfig.json",
     "docs/troubleshooting.md",
     "scripts/build-console",
+    "scripts/installers/common.sh",
 ];
 
 fn main() -> io::Result<()> {

@@ -5,7 +5,7 @@ mod arguments;
 use arguments::Grammar;
 use clap::CommandFactory;
 use conclave::command::CommandLine;
-use conclave_testkit::{BINARY, repository};
+use conclave_testkit::{BINARY, programs::has_python_module, repository, skip};
 use std::{env, fs, process::Command};
 
 /// To pin another release, run this test at its commit, with the file to write in `CONCLAVE_RECORD_ARGUMENTS`.
@@ -21,6 +21,9 @@ fn the_released_arguments_are_accepted() {
 
 #[test]
 fn the_released_json_shapes_and_exit_codes_stay() {
+    if !has_python_module("ssl") {
+        return skip("the released commands: replay.py needs Python 3.10 or later");
+    }
     let script = repository().join("tests/compatibility/commands/replay.py");
     let status = Command::new("python3").arg(script).arg(*BINARY).status();
     assert!(status.expect("python3 runs").success());
