@@ -1,7 +1,7 @@
 //! The types that identify a node: its cluster, its configured name, and the Raft ID of its data directory.
 //!
 //! A name and its certificate outlive disks, but a Raft ID does not. Each data directory is an incarnation
-//! with its own ID, which is assigned through the log and never reused (rule 4 of docs/architecture.md).
+//! with its own ID, which is assigned through the log and never reused (rule 4 of docs/dev/rules.md).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Replica consistency checks (rule 9 of docs/architecture.md). They detect accidents: a bad disk, bad RAM,
+//! Replica consistency checks (rule 9 of docs/dev/rules.md). They detect accidents: a bad disk, bad RAM,
 //! or a bug that makes apply nondeterministic.
 //!
 //! Invariant: a node that finds its state corrupt, or different from a quorum's, halts even if it is the

@@ -1,6 +1,6 @@
 //! Admits nodes with an empty data directory. Each gets a new Raft ID, allocated through the log and never
 //! reused. It joins as a learner, catches up, and replaces its predecessor in one membership change (rule 4
-//! of docs/architecture.md).
+//! of docs/dev/rules.md).
 //!
 //! Invariant: without an operator's approval, a node name gets a new ID at most once every ten minutes (30 s
 //! if the last one was never used). So a disk that keeps failing cannot fill the membership.

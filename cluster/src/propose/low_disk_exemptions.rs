@@ -1,5 +1,5 @@
 //! Decides which commands are accepted while free disk space is below the reserve: those that free space or
-//! keep the cluster running, so that a quorum of full disks can recover (rule 7 of docs/architecture.md).
+//! keep the cluster running, so that a quorum of full disks can recover (rule 7 of docs/dev/rules.md).
 //! Revoking a stolen certificate also works, even if an attacker filled the disks.
 
 use crate::{

@@ -2,7 +2,7 @@
 //! deadline.
 //!
 //! A proposal keeps its random ID and its node's applied index across all attempts. The state machine gives a
-//! duplicate the first outcome, or rejects it (rule 5 of docs/architecture.md), so a retry is always safe.
+//! duplicate the first outcome, or rejects it (rule 5 of docs/dev/rules.md), so a retry is always safe.
 //! This module keeps the other half of the guarantee: a caller is told "nothing was done" only if no attempt
 //! can have been appended.
 //!

@@ -1,5 +1,5 @@
 //! Read barriers: quorum-confirmed read indexes for reads that bypass the log, and the staleness bound of
-//! polls (rule 6 of docs/architecture.md).
+//! polls (rule 6 of docs/dev/rules.md).
 //!
 //! A confirmation reads this node's clocks before it sends its request. Once the returned index is applied
 //! here, the local state is at least as fresh as that reading, whatever other nodes' clocks say. One case

@@ -1,4 +1,4 @@
-//! Cluster time (rule 3 of docs/architecture.md).
+//! Cluster time (rule 3 of docs/dev/rules.md).
 //!
 //! The leader timestamps entries from a monotonic clock that it sets when it is elected and that is bound to
 //! its term. The state machine takes the later of the stamp and its own time. Invariant: no entry is stamped

@@ -1,5 +1,5 @@
 //! A model of the audit log: a list of all entries, from which nothing is pruned. Each node's blocks, segment
-//! files, heads file and pruned file must give the same results (rule 13 of docs/architecture.md).
+//! files, heads file and pruned file must give the same results (rule 13 of docs/dev/rules.md).
 //!
 //! Equal digests show only that the nodes agree. This also finds an entry or a chain head that all of them lose.
 

@@ -1,5 +1,5 @@
 //! Checks that each response has the audit entry that it requires, matched by request ID (rules 2, 12 and 13
-//! of docs/architecture.md).
+//! of docs/dev/rules.md).
 //!
 //! A returned value needs an entry with the same caller, secret and version. Writes, metadata reads and
 //! denials need a matching entry, and a 304 must have none. No request has two successful entries, except a read

@@ -1,4 +1,4 @@
-//! Checks that at most one check-and-set on a given version succeeds (rule 2 of docs/architecture.md:
+//! Checks that at most one check-and-set on a given version succeeds (rule 2 of docs/dev/rules.md:
 //! preconditions apply to the whole command). `linearizability` checks that the others were rightly rejected.
 
 use super::{Check, Finding};

@@ -1,4 +1,4 @@
-//! Checks the uses of transit keys (rule 17 of docs/architecture.md):
+//! Checks the uses of transit keys (rule 17 of docs/dev/rules.md):
 //!
 //! - Before each use, an entry was committed that opens a window for that token, node, key version and operation.
 //! - No use of a version starts after its retirement was acknowledged.

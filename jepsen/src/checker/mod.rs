@@ -22,7 +22,7 @@
 //! | `availability` | measures how long requests stalled during each fault |
 //! | `success_rate` | enough operations succeeded for the run to be meaningful |
 //!
-//! The rule numbers refer to docs/architecture.md.
+//! The rule numbers refer to docs/dev/rules.md.
 
 pub mod audit;
 pub mod availability;

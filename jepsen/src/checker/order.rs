@@ -1,6 +1,6 @@
 //! Checks that the audit log respects real time: if one request completed before another started, its entry
 //! comes first. This catches an entry that was committed only after its response (rule 2 of
-//! docs/architecture.md). It needs only the harness's clock, and applies under every fault.
+//! docs/dev/rules.md). It needs only the harness's clock, and applies under every fault.
 
 use super::{Check, Finding, metadata_reads::MetadataReads, repeated_reads::is_count};
 use crate::history::{NodeResponse, Operation};

@@ -1,5 +1,5 @@
 //! Checks that a name and a version number identify one value, even when secrets are renamed to and from that
-//! name (rule 10 of docs/architecture.md). Otherwise a 304 could leave a polling client with the wrong value.
+//! name (rule 10 of docs/dev/rules.md). Otherwise a 304 could leave a polling client with the wrong value.
 //! A rename brings all of a secret's versions to the new name, including those that are never read there.
 
 use super::{Check, Finding};

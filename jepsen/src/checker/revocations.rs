@@ -1,5 +1,5 @@
 //! Checks that no node accepts a token after its revocation was acknowledged, and that every node accepts it
-//! until it is revoked (rule 16 of docs/architecture.md). The removal of a token's permission counts as a revocation.
+//! until it is revoked (rule 16 of docs/dev/rules.md). The removal of a token's permission counts as a revocation.
 
 use super::{Check, Finding, uses::is_accepted};
 use crate::history::{Call, NodeResponse, Operation, Outcome, RepeatedCall, TransitCall};

@@ -1,6 +1,6 @@
 //! Checks that a single-access version is read at most once across all clients and nodes, and returns the
 //! value that was put. A read is rejected only if another read succeeded, or may have (rule 10 of
-//! docs/architecture.md).
+//! docs/dev/rules.md).
 
 use super::{
     Check, Finding,

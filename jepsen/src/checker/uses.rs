@@ -1,5 +1,5 @@
 //! Checks that a limited-use token is accepted no more often than its limit, and that no use is lost: a
-//! request is denied only after that many others succeeded, or may have (rule 16 of docs/architecture.md).
+//! request is denied only after that many others succeeded, or may have (rule 16 of docs/dev/rules.md).
 
 use super::{Check, Finding};
 use crate::history::{Call, NodeResponse, Operation, Outcome};

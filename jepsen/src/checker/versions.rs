@@ -1,6 +1,6 @@
 //! Checks that a name and a version number never refer to two values, even across deletions. It also checks
 //! that a value that was put once has only one version number, however often its proposal was retried (rules
-//! 10 and 5 of docs/architecture.md).
+//! 10 and 5 of docs/dev/rules.md).
 
 use super::{Check, Finding};
 use crate::history::{Call, NodeResponse, Operation, RepeatedCall};

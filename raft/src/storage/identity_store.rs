@@ -2,7 +2,7 @@
 //!
 //! Invariant: an identity only moves forward (empty, accepted, member, reverted, disproved), and never
 //! changes its cluster or Raft ID. Each step is synced before the call returns. A directory that is not empty
-//! never bootstraps another cluster (rule 4 of docs/architecture.md). The only step back is an operator's: a
+//! never bootstraps another cluster (rule 4 of docs/dev/rules.md). The only step back is an operator's: a
 //! disproved state that a rescan finds intact becomes a member again.
 
 use super::{

@@ -1,5 +1,5 @@
 //! Invariant: each proposal is applied at most once, and an acknowledged one exactly once (rule 5 of
-//! docs/architecture.md). Each application writes an audit entry that identifies the proposal.
+//! docs/dev/rules.md). Each application writes an audit entry that identifies the proposal.
 
 use super::Invariant;
 use crate::history::{Event, Operation, SimTimeUs};

@@ -1,6 +1,6 @@
 //! Invariant: once a node has measured its free space, it appends no ordinary entry after a third of the
 //! space between its two reserves is used, and no proposal at all below the last reserve (rule 7 of
-//! docs/architecture.md).
+//! docs/dev/rules.md).
 
 use super::Invariant;
 use crate::{

@@ -1,4 +1,4 @@
-//! Invariant: Raft IDs and data directories correspond one to one (rule 4 of docs/architecture.md).
+//! Invariant: Raft IDs and data directories correspond one to one (rule 4 of docs/dev/rules.md).
 
 use super::Invariant;
 use crate::history::{Directory, Event, SimTimeUs};

@@ -1,5 +1,5 @@
 //! Invariant: a linearizable read, on any node, sees every write acknowledged before it started (rule 6 of
-//! docs/architecture.md; read indexes: Ongaro's thesis, section 6.4).
+//! docs/dev/rules.md; read indexes: Ongaro's thesis, section 6.4).
 
 use super::{AcknowledgedIndexes, Invariant, UNORDERED_US};
 use crate::history::{Event, SimTimeUs};

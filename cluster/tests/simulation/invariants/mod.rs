@@ -20,7 +20,7 @@
 //! | `no_leftover_lease_rows` | rule 16 |
 //!
 //! The Raft paper is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX
-//! ATC 2014. The rules are those of docs/architecture.md.
+//! ATC 2014. The rules are those of docs/dev/rules.md.
 
 mod each_proposal_once;
 mod election_safety;

@@ -1,5 +1,5 @@
 //! Invariant: a lease is granted once. No duplicate of its grant, however late, recreates a revoked lease
-//! (rule 16 of docs/architecture.md).
+//! (rule 16 of docs/dev/rules.md).
 
 use super::Invariant;
 use crate::history::{Event, LeaseAction, Operation, SimTimeUs};

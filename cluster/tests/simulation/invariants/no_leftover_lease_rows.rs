@@ -1,5 +1,5 @@
 //! Invariant: long after the last lease ended, no lease row remains, even on an idle cluster (rule 16 of
-//! docs/architecture.md).
+//! docs/dev/rules.md).
 
 use super::Invariant;
 use crate::history::{Event, SimTimeUs};

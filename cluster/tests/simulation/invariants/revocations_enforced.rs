@@ -1,6 +1,6 @@
 //! Invariant: after a revocation, neither the lease nor a descendant is accepted, whichever node authorized
 //! the request. Once the revocation is acknowledged, every node reports it, polls within the staleness bound
-//! (rules 6 and 16 of docs/architecture.md).
+//! (rules 6 and 16 of docs/dev/rules.md).
 
 use super::{Invariant, UNORDERED_US};
 use crate::history::{Event, LeaseAction, Operation, SimTimeUs};

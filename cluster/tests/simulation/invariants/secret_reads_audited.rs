@@ -1,5 +1,5 @@
 //! Invariant: no value is returned before an audit entry with its name key and version is committed (rule 2
-//! of docs/architecture.md).
+//! of docs/dev/rules.md).
 
 use super::Invariant;
 use crate::history::{ClientResponse, Event, Operation, SimTimeUs};

@@ -1,5 +1,5 @@
 //! Invariant: a poll, on any node, sees every write acknowledged longer ago than the staleness bound (rule 6
-//! of docs/architecture.md).
+//! of docs/dev/rules.md).
 
 use super::{AcknowledgedIndexes, Invariant, UNORDERED_US};
 use crate::history::{Event, SimTimeUs};

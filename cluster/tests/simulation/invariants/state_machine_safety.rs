@@ -1,5 +1,5 @@
 //! Invariant: no two nodes apply different entries at one index (Raft, section 5.4.3), and equal indexes have
-//! equal state digests (rules 2 and 9 of docs/architecture.md).
+//! equal state digests (rules 2 and 9 of docs/dev/rules.md).
 
 use super::Invariant;
 use crate::history::{Event, SimTimeUs};

@@ -1,5 +1,5 @@
 //! Invariant: each use of a lease is spent once, and none on a rejected step (rule 16 of
-//! docs/architecture.md).
+//! docs/dev/rules.md).
 
 use super::Invariant;
 use crate::history::{Event, LeaseAction, Operation, SimTimeUs};

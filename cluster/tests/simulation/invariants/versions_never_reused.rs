@@ -1,5 +1,5 @@
 //! Invariant: under one name key, a version number never refers to two values, even after the secret is
-//! deleted and recreated (rule 10 of docs/architecture.md). Here a value is the number of the operation that
+//! deleted and recreated (rule 10 of docs/dev/rules.md). Here a value is the number of the operation that
 //! put it.
 
 use super::Invariant;

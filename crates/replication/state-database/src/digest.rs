@@ -3,7 +3,7 @@
 //! It is the sum, modulo 2^256, of the BLAKE3 hash of each pair. A write adds the new pair and subtracts the
 //! old one in constant time, and a full scan gives the same sum in any order. A plain sum detects accidents,
 //! such as a bit flip or a diverging apply, but an attacker who chooses pairs could build a collision.
-//! Tampering is detected by the audit log's Merkle tree instead (rule 9 of docs/architecture.md).
+//! Tampering is detected by the audit log's Merkle tree instead (rule 9 of docs/dev/rules.md).
 
 use super::table::Table;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Checks the reads of a mount with repeated reads (rule 20 of docs/architecture.md):
+//! Checks the reads of a mount with repeated reads (rule 20 of docs/dev/rules.md):
 //!
 //! - A returned value has an entry of its own request. Otherwise an entry opened a window for that token, node, secret and
 //!   version, no later than the read and at most the window's length before it.

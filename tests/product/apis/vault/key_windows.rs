@@ -1,4 +1,4 @@
-//! The audit windows of transit keys (rule 17 of docs/architecture.md).
+//! The audit windows of transit keys (rule 17 of docs/dev/rules.md).
 
 use super::lagging_node::LaggingCluster;
 use conclave_proto::messages::AuditEntry;

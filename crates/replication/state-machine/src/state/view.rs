@@ -227,7 +227,7 @@ impl StateView {
         Ok(versions)
     }
 
-    /// A stored value, for unaudited decryption only (rule 10 of docs/architecture.md): re-encryption and
+    /// A stored value, for unaudited decryption only (rule 10 of docs/dev/rules.md): re-encryption and
     /// authorization. `None` once the version is destroyed, even while the value is still on disk.
     pub fn encrypted_value(&self, secret: &SecretId, version: Version) -> io::Result<Option<Ciphertext>> {
         let alive = self

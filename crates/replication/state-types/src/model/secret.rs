@@ -55,7 +55,7 @@ pub struct SecretRecord {
     pub used: NumberRanges,
     /// Incremented by every change.
     pub revision: u64,
-    /// Incremented only by steps that write a ciphertext (rule 11 of docs/architecture.md). It is 1 after the
+    /// Incremented only by steps that write a ciphertext (rule 11 of docs/dev/rules.md). It is 1 after the
     /// `Create` or `Put` that creates the secret.
     pub sealed_revision: u64,
     /// Set while the secret is soft-deleted.

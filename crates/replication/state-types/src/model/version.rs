@@ -26,7 +26,7 @@ pub enum EndAction {
     Disable,
     /// It becomes soft-deleted, recoverable indefinitely.
     Delete,
-    /// It is destroyed after its last read. Expiry only hides it (rule 3 of docs/architecture.md).
+    /// It is destroyed after its last read. Expiry only hides it (rule 3 of docs/dev/rules.md).
     Destroy,
     /// It becomes soft-deleted, recoverable for this long. Since state machine version 7.
     DeleteFor { recoverable_ms: u64 },

@@ -17,7 +17,10 @@ const SEAL_KEY: &str = "keys/seal.key";
 /// The configuration that the package ships. An upgrade replaces an untouched sample, so this build's is the only one to expect.
 const SAMPLES: [(&str, &str); 2] = [
     (CONFIG_FILE, include_str!("../../../../../deployment/node.toml")),
-    ("grants.toml", include_str!("../../../../../deployment/grants.toml")),
+    (
+        "grants.toml",
+        include_str!("../../../../../deployment/grants.toml"),
+    ),
 ];
 
 /// What happens to each file of a bundle.

@@ -1,4 +1,4 @@
-//! The guarantees of repeated reads (rule 20 of docs/architecture.md). `entries` tests what is logged, and `changes` that a
+//! The guarantees of repeated reads (rule 20 of docs/dev/rules.md). `entries` tests what is logged, and `changes` that a
 //! window grants nothing.
 
 mod changes;
