@@ -7,6 +7,7 @@ use super::{
     HeadsFile, PrunedFile, Segment, SegmentSet, TableRecord, import_heads, merge::check_running, merge_heads,
     merge_pruned, pacer::Pacer,
 };
+use crate::metric_definitions::AUDIT_FILE_WAITS;
 use crate::model::{NameKey, NameKeyRecord};
 use conclave_audit_files::{FileId, FileKind, SegmentWriter, write_file};
 use conclave_raft::codec;
@@ -25,9 +26,6 @@ use std::{
 };
 
 const LOG_TARGET: &str = "conclave_cluster::audit::segments::jobs";
-
-/// The metric that counts apply's waits for a job.
-pub const AUDIT_FILE_WAITS: &str = "conclave_audit_file_waits_total";
 
 /// How long a segment's job is paced. Under load, it has only until the next segment is full.
 const SEGMENT_PACED_FOR: Duration = Duration::from_millis(300);

@@ -39,6 +39,7 @@ mod jobs;
 mod leaf;
 mod map_hashes;
 mod merge;
+pub mod metric_definitions;
 pub mod name_key_map;
 mod pacer;
 mod rebuild;
@@ -52,7 +53,7 @@ pub use block::{
     name_key_index_key, principal_index_key,
 };
 pub use heads::{ChainHead, ChainHeads, HeadsFile, first_segment_after_heads};
-pub use jobs::{AUDIT_FILE_WAITS, Jobs, NameKeyRows, Scheduling};
+pub use jobs::{Jobs, NameKeyRows, Scheduling};
 pub use leaf::{HASH_BYTES, PREIMAGE_BYTES, PrunedPreimage, leaf_hash, parse_preimage, preimage};
 pub use map_hashes::{MapHashes, MapNode, bucket_of, path_prefixes};
 pub use merge::{PrunedFile, read_pruned};

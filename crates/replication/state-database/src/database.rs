@@ -12,6 +12,7 @@ use super::{
     rows::Row,
     table::Table,
 };
+use crate::metric_definitions::STATE_ROWS_READ;
 use conclave_raft::{codec, storage::database_metrics::DatabaseMetrics};
 use rocksdb::{
     ColumnFamily, DB, DBRawIterator, FlushOptions, Options, ReadOptions, WriteBatch, WriteOptions,
@@ -30,9 +31,6 @@ use std::{
 use tokio::sync::Notify;
 
 const LOG_TARGET: &str = "conclave_cluster::state::database";
-
-/// The metric that counts rows read.
-pub const STATE_ROWS_READ: &str = "conclave_state_rows_read_total";
 
 /// The value of [`STATE_ROWS_READ`]. Rows are read before a metrics recorder is installed, so it is exported at each scrape.
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);

@@ -29,6 +29,7 @@ pub mod digest;
 pub mod generation;
 pub mod key_range;
 pub mod meta;
+pub mod metric_definitions;
 pub mod moment;
 pub mod options;
 pub mod retry;
