@@ -12,10 +12,7 @@ WORKDIR /source
 # The workspace with empty crates. It changes only with a manifest, so the dependencies' layer survives other edits.
 FROM toolchain AS manifests
 COPY . .
-RUN mkdir /manifests && find . \( -name 'Cargo.*' -o -path './.cargo/*' -o -name lib.rs -o -name main.rs \) \
-      -exec cp --parents --target-directory /manifests {} + \
-    && find /manifests -name lib.rs -exec truncate --size 0 {} + \
-    && find /manifests -name main.rs -exec sed --in-place --null-data 's/.*/fn main() {}/' {} +
+RUN scripts/write-empty-workspace /manifests
 
 FROM toolchain AS compiled
 COPY --from=manifests /manifests .

@@ -1,7 +1,7 @@
 # Three nodes and Prometheus on one host. See docs/install-compose.md. Tested by tests/compose.sh.
 x-conclave: &conclave
   image: conclave
-  # The service `keys` builds it. An image of that name in a registry is not ours.
+  # The service `keys` builds it.
   pull_policy: never
   read_only: true
   cap_drop: [ALL]

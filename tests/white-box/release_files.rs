@@ -1,6 +1,6 @@
 //! The files that go into a release agree on its version, and the scripts that collect them work.
 
-use conclave_testkit::repository;
+use conclave_testkit::{programs::assert_succeeded, repository};
 use std::{fs, process::Command};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -58,6 +58,21 @@ fn the_manual_can_be_packaged() {
     let output = script.arg(directory.path()).output().expect("the script runs");
     assert!(output.status.success(), "{output:?}");
     assert!(directory.path().join("upgrade.md").is_file());
+}
+
+/// `tests/compose.sh` skips the stages of the Dockerfile that compile.
+#[test]
+fn the_empty_workspace_has_the_same_dependencies() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let workspace = directory.path().join("workspace");
+    let mut script = Command::new(repository().join("scripts/write-empty-workspace"));
+    assert_succeeded("the script", &script.arg(&workspace).output().expect("it runs"));
+    let [empty, real] = [workspace.as_path(), repository()].map(|root| {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["tree", "--locked", "--offline", "--format={lib} {f}"]);
+        assert_succeeded("cargo", &cargo.current_dir(root).output().expect("it runs"))
+    });
+    assert_eq!(empty, real);
 }
 
 #[test]
