@@ -10,7 +10,7 @@ ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
 TESTED_PROGRAM = $(or $(CONCLAVE_TESTED_PROGRAM),$(BUILT)/conclave)
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev docs client check-macos test test-all release-check scale upgrade test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-and-binary needs
+.PHONY: help dev docs client check-macos test test-all release-check scale speed upgrade test-console stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps browser-and-binary needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -85,6 +85,7 @@ help:
 	@echo '  make bench                  compare with earlier releases, etcd and Vault, within an hour; writes docs/performance.md and the full report'
 	@echo '  make bench-compare          compare two conclave binaries in about two minutes: BEFORE=PATH AFTER=PATH'
 	@echo '  make bench-hour MINUTES=60  run a mixed load and report memory, files and latency over time'
+	@echo '  make speed                  check the minimum speeds of the CRUD API and of policies, in an optimized build'
 	@echo '  make bench-siem             measure the delivery of audit entries to a slow receiver'
 	@echo 'Release:'
 	@echo '  make release                build the archives, the Debian package, SBOMs and checksums in target/artifacts'
@@ -135,6 +136,7 @@ CLIENT_TESTS = vault::clients:: scaleway::clients:: crud::decision_point:: impor
   import::everything:: provider::programs::
 REFERENCE_TESTS = manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver:: \
   drivers::mysql::mysql_ database_drivers::mysql_ ::reference:: ldap::active_directory:: github::failures::
+SPEED_TESTS = crud::latency:: a_million_decisions_a_second
 # Child processes of other tests, and generators of fixtures.
 NOT_TESTS = one_seed fatal_log:: panics:: ::hold_a_log ::another_machine _on_request
 
@@ -144,11 +146,17 @@ clients: deps
 
 # Tests against a real Vault 2.0, Vault Agent, kube-apiserver and MySQL, from conda-forge.
 references: deps
+	@scripts/install-kubernetes-deps --without-networking >/dev/null
 	@scripts/test --test product --test databases --test white_box --test logins -- --ignored $(REFERENCE_TESTS)
+
+# Benchmarks with a minimum speed, which only an optimized build reaches.
+speed: distribution
+	@CONCLAVE_TESTED_PROGRAM="$(DISTRIBUTION)/conclave" scripts/test --test product -- --ignored $(SPEED_TESTS)
+	cargo test --release --package conclave-vault-policy --lib -- --ignored $(SPEED_TESTS)
 
 # Every other ignored test, so that `make release-check` misses none.
 scale: deps
-	@scripts/test -- --ignored $(addprefix --skip ,$(CLIENT_TESTS) $(REFERENCE_TESTS) $(NOT_TESTS) many_seeds_hold)
+	@scripts/test -- --ignored $(addprefix --skip ,$(CLIENT_TESTS) $(REFERENCE_TESTS) $(SPEED_TESTS) $(NOT_TESTS) many_seeds_hold)
 
 browser-and-binary: deps
 	@scripts/install-console-deps
