@@ -10,7 +10,7 @@ use std::{
     fs::OpenOptions,
     io::Write,
     process::{Command, Output},
-    sync::Mutex,
+    sync::{LazyLock, Mutex},
     thread,
 };
 
@@ -31,11 +31,11 @@ pub fn install_blocking(name: &str) -> Option<String> {
 
 /// Whether `docs/verify_audit.py` can run. If not, the test is reported as skipped.
 pub fn has_python_verifier() -> bool {
-    let can_run = has_python_module("cryptography");
-    if !can_run {
+    static CAN_RUN: LazyLock<bool> = LazyLock::new(|| has_python_module("cryptography"));
+    if !*CAN_RUN {
         skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
     }
-    can_run
+    *CAN_RUN
 }
 
 /// Reports that a test, or a part of it, cannot run on this host, and why. `make test` lists the skipped tests.
