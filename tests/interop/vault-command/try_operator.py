@@ -1,5 +1,5 @@
-"""The command `vault` as operators use it, from a cluster's first moment on. Started by tests/product/apis/vault with nodes that shares open
-and that nobody initialised:
+"""Tests the Vault CLI as operators use it, starting with initialization. tests/product/apis/vault runs it against
+uninitialized nodes with a Shamir seal:
 
     try_operator.py VAULT NODE...      the program, and each node's address
 """

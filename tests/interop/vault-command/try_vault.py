@@ -1,5 +1,5 @@
-"""The command `vault` and its Agent, as applications and whoever gives them secrets use them. Started by tests/product/apis/vault, which gives
-a node by the variables that `conclave dev env` prints, and the program as the first argument."""
+"""Tests the Vault CLI and Vault Agent as applications and administrators use them. tests/product/apis/vault runs it with the
+variables of `conclave dev env`, and the path of `vault` as the first argument."""
 
 import os
 import subprocess
