@@ -99,6 +99,20 @@ impl Bearer {
         }
     }
 
+    /// Authorizes the request again after a read barrier, and audits a denial.
+    pub(super) async fn reauthorize(&self, app: &AppState, caller: &Caller) -> Result<(), OperationError> {
+        let Some(request) = &self.request else {
+            return Ok(());
+        };
+        let (granularity, deadline) = (PreconditionGranularity::Namespaces, app.deadline());
+        if caller.basis.reauthorize(granularity, deadline).await? {
+            return Ok(());
+        }
+        let action = request.route_operation.action;
+        let denial = app.operations.deny(caller, action, request.subject(), deadline);
+        Err(denial.boxed().await)
+    }
+
     /// Whether the token has `sudo` on the request's path.
     pub fn has_sudo(&self) -> bool {
         self.has_sudo

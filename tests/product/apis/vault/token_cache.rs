@@ -61,6 +61,27 @@ async fn a_revocation_applies_at_a_lagging_node() {
 }
 
 #[tokio::test]
+async fn a_lagging_node_tells_a_revoked_token_no_other_reason_for_a_failed_renewal() {
+    let lagging = LaggingCluster::start().await;
+    let root = &lagging.root;
+    for (path, body) in [
+        ("auth/token/renew-self", json!({})),
+        ("auth/token/renew", json!({"token": "unknown"})),
+        ("auth/token/renew-accessor", json!({"accessor": "unknown"})),
+    ] {
+        let (token, _) = root.create_token(json!({"ttl": "1h", "renewable": false})).await;
+        let client = lagging.at_follower(&token);
+        warm_up(&client).await;
+        client.post(path, body.clone()).await.expect(400);
+        let revoke = json!({"token": client.token()});
+        lagging
+            .after_post("auth/token/revoke", revoke, client.post(path, body))
+            .await
+            .expect(403);
+    }
+}
+
+#[tokio::test]
 async fn a_policy_change_applies_at_a_lagging_node() {
     let lagging = LaggingCluster::start().await;
     let root = &lagging.root;

@@ -33,15 +33,19 @@ pub(crate) async fn renew_self(
     let fields = Fields::read(&body)?;
     // The root token of a development cluster does not expire.
     let token = call.bearer.token.clone().ok_or_else(not_renewable)?;
-    renew(&call, &fields, &call.bearer.namespace, token, raw_token).await
+    let result = renew(&call, &fields, &call.bearer.namespace, token, raw_token).await;
+    reauthorize_rejection(&call, result).await
 }
 
 pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let token = require_token_field(&fields, "token", "missing token ID")?;
     let lease = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
-    let lease = lease.ok_or_else(|| invalid("token not found"))?;
-    renew(&call, &fields, &call.address.namespace, lease, token.as_str()).await
+    let result = match lease {
+        Some(lease) => renew(&call, &fields, &call.address.namespace, lease, token.as_str()).await,
+        None => Err(invalid("token not found")),
+    };
+    reauthorize_rejection(&call, result).await
 }
 
 /// Like [`by_token`], but the response does not include the token itself.
@@ -49,8 +53,23 @@ pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, V
     let fields = Fields::read(&body)?;
     let accessor = require_token_field(&fields, "accessor", "missing accessor")?;
     let lease = find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
-    let lease = lease.ok_or_else(|| invalid("invalid accessor"))?;
-    renew(&call, &fields, &call.address.namespace, lease, "").await
+    let result = match lease {
+        Some(lease) => renew(&call, &fields, &call.address.namespace, lease, "").await,
+        None => Err(invalid("invalid accessor")),
+    };
+    reauthorize_rejection(&call, result).await
+}
+
+/// Turns a rejection into a denial if the caller has lost the permission. A lagging node authorizes from stale state,
+/// and a rejected renewal has no command whose preconditions would detect that.
+async fn reauthorize_rejection(
+    call: &Call,
+    result: Result<ApiResponse, VaultError>,
+) -> Result<ApiResponse, VaultError> {
+    if matches!(result, Err(VaultError::Operation(OperationError::Invalid(_)))) {
+        call.bearer.reauthorize(&call.app, &call.caller).await?;
+    }
+    result
 }
 
 async fn renew(
