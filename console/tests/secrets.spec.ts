@@ -199,7 +199,7 @@ test("a limited version is read only after a warning", async ({ page, cluster })
   await expect(page.getByText("only once")).toBeVisible();
 });
 
-test("a secret is created and edited as fields, text and a file", async ({ page, cluster }) => {
+test("a secret is created and edited as fields, text and a file @smoke", async ({ page, cluster }) => {
   await logIn(page, cluster, "ada");
   await button(page, "New secret").click();
   await page.getByLabel("Name", { exact: true }).fill("edit/db");
