@@ -28,6 +28,7 @@ fn only_steps_that_passed_on_this_commit_are_left_out() {
         assert_eq!(fs::read_to_string(path("ran")).expect("the file"), steps_run);
     };
 
+    expect("1", &["--help"], 0, "");
     expect("1", &["a", "unknown"], 2, "");
     expect("1", &[], 1, "abc");
     expect("1", &[], 1, "b");
@@ -36,4 +37,9 @@ fn only_steps_that_passed_on_this_commit_are_left_out() {
     expect("1", &[], 0, "");
     expect("2", &["c"], 0, "c");
     expect("2", &[], 0, "ab");
+
+    // The second step gets the lock only after the first one's leftover process has been stopped.
+    let steps = "a exec 8>lock; flock 8; (sleep 60; printf late >>ran) &\nb flock lock printf b >>ran\n";
+    fs::write(path(".config/release-checks.txt"), steps).expect("the steps");
+    expect("3", &[], 0, "b");
 }
