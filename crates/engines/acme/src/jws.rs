@@ -1,7 +1,7 @@
 //! The JSON Web Signatures of ACME (RFC 8555, section 6.2). A payload is available only after its signature is verified.
 
 use crate::{Problem, ProblemType, decode, encode, sha256};
-use conclave_identity::jwt::{Algorithm, PublicKey};
+use conclave_identity::jwt::{Algorithm, PublicKey, jose::Jws};
 use ring::hmac;
 use serde::{
     Deserialize, Serialize,
@@ -68,9 +68,7 @@ struct ProtectedHeader {
 
 struct Signature {
     url: String,
-    message: String,
-    payload: Vec<u8>,
-    bytes: Vec<u8>,
+    jws: Jws,
 }
 
 impl AccountKey {
@@ -120,10 +118,10 @@ impl SignedRequest {
 
     /// Checks that `key` signed this request for `url`.
     pub fn verify(self, key: &AccountKey, url: &str) -> Result<Payload, Problem> {
-        let Signature { message, bytes, .. } = &self.signature;
-        let is_valid = key
-            .public_key()
-            .is_some_and(|key| key.verify_signature(self.algorithm, message.as_bytes(), bytes));
+        let jws = &self.signature.jws;
+        let is_valid = key.public_key().is_some_and(|key| {
+            key.verify_signature(self.algorithm, jws.signing_input.as_bytes(), &jws.signature)
+        });
         if !is_valid {
             return Err(Problem::malformed("the JWS signature is invalid"));
         }
@@ -191,11 +189,11 @@ impl BindingProof {
     /// Checks that the owner of `key` signed `account_key` for `url`.
     pub fn verify(self, key: &BindingKey, account_key: &AccountKey, url: &str) -> Result<(), Problem> {
         let mac_key = Zeroizing::new(decode("the binding key", &key.0)?);
-        let Signature { message, bytes, .. } = &self.signature;
+        let jws = &self.signature.jws;
         if hmac::verify(
             &hmac::Key::new(self.algorithm, &mac_key),
-            message.as_bytes(),
-            bytes,
+            jws.signing_input.as_bytes(),
+            &jws.signature,
         )
         .is_err()
         {
@@ -220,16 +218,15 @@ impl BindingProof {
 
 impl Envelope {
     fn open(self) -> Result<(ProtectedHeader, Signature), Problem> {
-        const HEADER: &str = "the JWS header";
-        let header: ProtectedHeader = parse_json(HEADER, &decode(HEADER, &self.protected)?)?;
+        let jws = Jws::from_parts(&self.protected, &self.payload, &self.signature)
+            .map_err(|error| Problem::malformed(error.to_string()))?;
+        let header: ProtectedHeader = parse_json("the JWS header", &jws.header)?;
         if header.crit.is_some() || header.b64.is_some() {
             return Err(Problem::malformed("the JWS header must not have crit or b64"));
         }
         let signature = Signature {
             url: header.url.clone(),
-            payload: decode("the JWS payload", &self.payload)?,
-            bytes: decode("the JWS signature", &self.signature)?,
-            message: format!("{}.{}", self.protected, self.payload),
+            jws,
         };
         Ok((header, signature))
     }
@@ -242,7 +239,7 @@ impl Signature {
                 "the url in the JWS header must be {url}"
             )));
         }
-        Ok(Payload(self.payload))
+        Ok(Payload(self.jws.payload.to_vec()))
     }
 }
 

@@ -5,9 +5,9 @@ use crate::{
     issuer::Issuer,
     keys::{NamedKey, names_used_by_roles},
 };
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
+use conclave_identity::jwt::jose::Jws;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
     body::Body,
@@ -19,12 +19,8 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 use http::StatusCode;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::Deserialize;
 use serde_json::json;
-use zeroize::Zeroizing;
-
-/// No token that the cluster issues is larger.
-const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
 const TOKEN: Field = field("token", Kind::Text, "The token to verify.").secret();
 const CLIENT_ID: Field = field(
@@ -41,11 +37,10 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
 }
 
 /// A JWT whose signature is not verified yet.
-struct UnverifiedToken<'a> {
+struct UnverifiedToken {
     header: Header,
     claims: Claims,
-    signing_input: &'a str,
-    signature: Zeroizing<Vec<u8>>,
+    jws: Jws,
 }
 
 #[derive(Deserialize)]
@@ -64,18 +59,13 @@ struct Claims {
     nbf: Option<serde_json::Value>,
 }
 
-impl<'a> UnverifiedToken<'a> {
-    fn parse(text: &'a str) -> Option<Self> {
-        fn decode<T: DeserializeOwned>(part: &str) -> Option<T> {
-            serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
-        }
-        let (signing_input, signature) = text.rsplit_once('.').filter(|_| text.len() <= TOKEN_BYTES_MAX)?;
-        let (header, claims) = signing_input.split_once('.')?;
+impl UnverifiedToken {
+    fn parse(text: &str) -> Option<Self> {
+        let jws = Jws::from_compact(text).ok()?;
         Some(Self {
-            header: decode(header)?,
-            claims: decode(claims)?,
-            signing_input,
-            signature: Zeroizing::new(URL_SAFE_NO_PAD.decode(signature).ok()?),
+            header: serde_json::from_slice(&jws.header).ok()?,
+            claims: serde_json::from_slice(&jws.payload).ok()?,
+            jws,
         })
     }
 }
@@ -124,7 +114,7 @@ async fn find_fault(call: &Call, token: &str, client_id: &str) -> Result<Option<
 /// Whether a key of the JWKS signed the token. The key decides the algorithm, never the token.
 async fn has_valid_signature(
     call: &Call,
-    token: &UnverifiedToken<'_>,
+    token: &UnverifiedToken,
     now_ms: u64,
 ) -> Result<bool, OperationError> {
     let (app, mount) = (&call.app, &call.address.mounted);
@@ -139,7 +129,7 @@ async fn has_valid_signature(
             .map(|published_key| published_key.key);
         if let Some(key) = keys.find(|key| key.kid == token.header.kid) {
             return Ok(key.algorithm.name() == token.header.alg
-                && key.verifies(token.signing_input, &token.signature)?);
+                && key.verifies(&token.jws.signing_input, &token.jws.signature)?);
         }
     }
     Ok(false)

@@ -2,10 +2,10 @@
 
 use super::{DEFAULT, public_keys::VerificationKey, settings::KeySettings};
 use crate::{Algorithm, current_time_ms, is_name, issuer};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_api::AppState;
 use conclave_audit::KeyUseDetails;
 use conclave_cluster::{command::Precondition, model::Version};
+use conclave_identity::jwt::jose;
 use conclave_key_algorithms::{KeyMaterial, KeySpec, SlowPool};
 use conclave_service::{
     keys::{DescribedUse, Key, KeyRecord, NewKey, NewKeyVersion},
@@ -27,8 +27,6 @@ use zeroize::Zeroizing;
 
 /// The maximum number of keys in a namespace, in addition to the default key. It bounds the size of a JWKS.
 const KEYS_MAX: usize = 256;
-/// An upper bound of a signature's length in base64.
-const SIGNATURE_BYTES_MAX: usize = 512;
 
 /// A key, as of one revision of its record.
 pub struct NamedKey {
@@ -116,18 +114,11 @@ impl NamedKey {
             .await?;
         let VerificationKey { kid, algorithm, .. } = VerificationKey::of(&version.metadata)?;
         let material = KeyMaterial::decode(version.material.as_bytes()).map_err(key_error)?;
-        let parts = [json!({"alg": algorithm, "kid": kid}), json!(request.claims)];
-        let signing_input = parts
-            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
-
+        let (header, claims) = (json!({"alg": algorithm, "kid": kid}), json!(request.claims));
         let sign = move || {
-            let signature = material.sign(signing_input.as_bytes(), &[], &algorithm.signature_options())?;
-            // The full size is reserved, because a reallocation would leave a copy that is not wiped.
-            let mut token = Zeroizing::new(String::with_capacity(signing_input.len() + SIGNATURE_BYTES_MAX));
-            token.extend([signing_input.as_str(), "."]);
-            URL_SAFE_NO_PAD.encode_string(Zeroizing::new(signature), &mut token);
-            Ok(token)
+            jose::sign_compact(&header, &claims, |signing_input| {
+                material.sign(signing_input, &[], &algorithm.signature_options())
+            })
         };
         let token = match algorithm.key_type().is_slow() {
             true => SlowPool::shared().run(move |_| sign()).await.map_err(key_error)?,

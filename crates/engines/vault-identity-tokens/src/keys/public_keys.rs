@@ -4,13 +4,14 @@ use super::NamedKey;
 use crate::{Algorithm, current_time_ms};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_api::{ApiResponse, AppState};
+use conclave_identity::jwt::jose::{self, JwkMembers};
 use conclave_key_algorithms::PublicKey;
 use conclave_service::{keys::KeyVersion, mounts::LocatedMount, operations::OperationError};
 use conclave_types::{name::Uuid, random::random_bytes};
 use conclave_vault::{errors::VaultError, key_errors::retry_on_change};
 use http::{HeaderValue, StatusCode, header::CACHE_CONTROL};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 
 /// The longest time for which a cache may serve a public key that was withdrawn.
@@ -68,25 +69,24 @@ impl VerificationKey {
         PublicKey::from_bytes(self.algorithm.key_type(), &bytes).map_err(|_| corruption())
     }
 
-    fn to_jwk(&self) -> Result<Value, OperationError> {
-        let (public_key, encode) = (self.parse()?, |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes));
-        let elliptic_jwk = |curve: &str| {
-            // An uncompressed point is one byte for its form, and two coordinates of equal length.
-            let coordinates = &public_key.as_bytes()[1..];
-            let (x, y) = coordinates.split_at(coordinates.len() / 2);
-            json!({"kty": "EC", "crv": curve, "x": encode(x), "y": encode(y)})
-        };
+    fn to_jwk(&self) -> Result<JwkMembers, OperationError> {
+        let public_key = self.parse()?;
+        let bytes = public_key.as_bytes();
         let mut jwk = match self.algorithm {
             Algorithm::Rs256 | Algorithm::Rs384 | Algorithm::Rs512 => {
                 let [modulus, exponent] = public_key.rsa_integers().ok_or_else(corruption)?;
-                json!({"kty": "RSA", "n": encode(modulus), "e": encode(exponent)})
+                jose::rsa_jwk(modulus, exponent)
             }
-            Algorithm::Es256 => elliptic_jwk("P-256"),
-            Algorithm::Es384 => elliptic_jwk("P-384"),
-            Algorithm::Es512 => elliptic_jwk("P-521"),
-            Algorithm::EdDsa => json!({"kty": "OKP", "crv": "Ed25519", "x": self.public_key}),
+            Algorithm::Es256 => jose::ecdsa_jwk("P-256", bytes),
+            Algorithm::Es384 => jose::ecdsa_jwk("P-384", bytes),
+            Algorithm::Es512 => jose::ecdsa_jwk("P-521", bytes),
+            Algorithm::EdDsa => jose::ed25519_jwk(bytes),
         };
-        (jwk["use"], jwk["kid"], jwk["alg"]) = (json!("sig"), json!(self.kid), json!(self.algorithm));
+        jwk.extend([
+            ("use", "sig".into()),
+            ("kid", self.kid.clone()),
+            ("alg", self.algorithm.name().into()),
+        ]);
         Ok(jwk)
     }
 }

@@ -1,6 +1,6 @@
 //! Fuzz tests of the parsers for JWTs and published key sets.
 
-use super::{Algorithm, ExpectedClaims, Jwt, PublicKey, signer::Signer, token::BYTES_MAX};
+use super::{Algorithm, ExpectedClaims, Jwt, PublicKey, jose::BYTES_MAX, signer::Signer};
 use conclave_fuzz::{explore, in_bounded_memory};
 use serde_json::json;
 use std::sync::OnceLock;

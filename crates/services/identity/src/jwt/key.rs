@@ -1,7 +1,7 @@
 //! Public keys and JWT signature verification. A key's type determines which algorithms it accepts; the JWT's
 //! header never does.
 
-use super::Algorithm;
+use super::{Algorithm, jose};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_files::{FileContentError, pem};
 use ring::signature::{
@@ -105,22 +105,13 @@ impl PublicKey {
 
     /// The JWK whose digest is the key's thumbprint (RFC 7638). Equal keys give equal texts.
     pub fn canonical_jwk(&self) -> String {
-        let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
-        let curve_point = |curve: &str, point: &[u8]| {
-            let coordinates = point.get(1..).unwrap_or_default();
-            let (x, y) = coordinates.split_at(coordinates.len() / 2);
-            let (x, y) = (encode(x), encode(y));
-            format!(r#"{{"crv":"{curve}","kty":"EC","x":"{x}","y":"{y}"}}"#)
+        let members = match &self.material {
+            KeyMaterial::Rsa { modulus, exponent } => jose::rsa_jwk(modulus, exponent),
+            KeyMaterial::P256(point) => jose::ecdsa_jwk("P-256", point),
+            KeyMaterial::P384(point) => jose::ecdsa_jwk("P-384", point),
+            KeyMaterial::Ed25519(key) => jose::ed25519_jwk(key),
         };
-        match &self.material {
-            KeyMaterial::Rsa { modulus, exponent } => {
-                let (e, n) = (encode(exponent), encode(modulus));
-                format!(r#"{{"e":"{e}","kty":"RSA","n":"{n}"}}"#)
-            }
-            KeyMaterial::P256(point) => curve_point("P-256", point),
-            KeyMaterial::P384(point) => curve_point("P-384", point),
-            KeyMaterial::Ed25519(x) => format!(r#"{{"crv":"Ed25519","kty":"OKP","x":"{}"}}"#, encode(x)),
-        }
+        serde_json::to_string(&members).expect("a map of strings is JSON")
     }
 
     /// Parses a JWK set. Keys that are not for signing, or of unknown types, are skipped.

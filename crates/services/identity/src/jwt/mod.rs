@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `algorithm` | the accepted signature algorithms |
+//! | `jose` | the encodings of JWS and JWK |
 //! | `key` | public keys and signature verification |
 //! | `token` | parsing a JWT |
 //! | `claims` | reading and matching claims |
@@ -18,6 +19,7 @@ mod code_flow;
 mod expected_claims;
 #[cfg(test)]
 mod fuzz;
+pub mod jose;
 mod key;
 mod key_cache;
 mod metadata_guard;

@@ -1,18 +1,20 @@
 //! Parses a JWT in compact serialization ([RFC 7515](https://www.rfc-editor.org/rfc/rfc7515#section-7.1)) and
 //! verifies its signature.
 
-use super::{Algorithm, Claims, PublicKey};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use super::{
+    Algorithm, Claims, PublicKey,
+    jose::{BYTES_MAX, Jws},
+};
 use conclave_types::credential;
 use serde::Deserialize;
 use serde_json::Value;
-use zeroize::Zeroizing;
+use std::marker::PhantomData;
 
 /// A parsed JWT whose signature has not been verified yet.
 pub struct Jwt<'a> {
-    signing_input: &'a str,
-    payload: &'a str,
-    signature: Zeroizing<Vec<u8>>,
+    jws: Jws,
+    /// The lifetime is part of the released type.
+    text: PhantomData<&'a str>,
     algorithm: Algorithm,
     key_id: Option<String>,
 }
@@ -43,9 +45,6 @@ pub enum JwtError {
     Claims,
 }
 
-/// The maximum size of a JWT. It exceeds what fits into an HTTP header, and is still cheap to verify.
-pub(super) const BYTES_MAX: usize = 64 << 10;
-
 #[derive(Deserialize)]
 struct Header {
     alg: String,
@@ -56,21 +55,14 @@ struct Header {
 impl<'a> Jwt<'a> {
     /// Parses a JWT. White space and a byte-order mark around it are ignored.
     pub fn read(text: &'a str) -> Result<Self, JwtError> {
-        let text = credential::trim(text);
-        if text.len() > BYTES_MAX {
-            return Err(JwtError::TooLong);
-        }
-        let (signing_input, signature) = text.rsplit_once('.').ok_or(JwtError::Malformed)?;
-        let (header, payload) = signing_input.split_once('.').ok_or(JwtError::Malformed)?;
-        let header = decode_base64url(header).ok_or(JwtError::Malformed)?;
-        let header: Header = serde_json::from_slice(&header).map_err(|_| JwtError::Malformed)?;
+        let jws = Jws::from_compact(credential::trim(text))?;
+        let header: Header = serde_json::from_slice(&jws.header).map_err(|_| JwtError::Malformed)?;
         if header.crit.is_some() {
             return Err(JwtError::Critical);
         }
         Ok(Self {
-            signing_input,
-            payload,
-            signature: decode_base64url(signature).ok_or(JwtError::Malformed)?,
+            jws,
+            text: PhantomData,
             algorithm: header.alg.parse().map_err(|_| JwtError::Algorithm)?,
             key_id: header.kid,
         })
@@ -87,9 +79,9 @@ impl<'a> Jwt<'a> {
             .filter(|key| key.is_candidate_for(algorithm, id))
             .peekable();
         let is_named = id.is_some() && candidates.peek().is_some();
-        if candidates
-            .any(|key| key.verify_signature(algorithm, self.signing_input.as_bytes(), &self.signature))
-        {
+        if candidates.any(|key| {
+            key.verify_signature(algorithm, self.jws.signing_input.as_bytes(), &self.jws.signature)
+        }) {
             self.unverified()
         } else if is_named {
             Err(JwtError::Signature)
@@ -106,12 +98,7 @@ impl<'a> Jwt<'a> {
 
     /// The claims without verification. Only for tokens that another service verifies.
     pub fn unverified(&self) -> Result<Claims, JwtError> {
-        let payload = decode_base64url(self.payload).ok_or(JwtError::Malformed)?;
-        let claims = serde_json::from_slice(&payload).map_err(|_| JwtError::Claims)?;
+        let claims = serde_json::from_slice(&self.jws.payload).map_err(|_| JwtError::Claims)?;
         Claims::new(claims).ok_or(JwtError::Claims)
     }
-}
-
-fn decode_base64url(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    URL_SAFE_NO_PAD.decode(text).ok().map(Zeroizing::new)
 }
