@@ -1,6 +1,6 @@
 //! The current usage of one key: what is stored, and the audit entries that the follower has not reached.
 
-use crate::{VersionUsage, progress::Progress, read_state, uses::read_page};
+use crate::{VersionUsage, exports::add_exports, progress::Progress, read_state, uses::read_page};
 use conclave_api::AppState;
 use conclave_cluster::model::Version;
 use conclave_service::{keys::Key, operations::OperationError};
@@ -16,18 +16,21 @@ pub struct KeyUsage {
     pub restored_ms: u64,
     /// Uses up to this time may be missing, because their audit entries were pruned before they were read.
     pub pruned_until_ms: u64,
+    /// Exports up to this time may be missing, because their audit entries are pruned or too many.
+    pub exports_missing_until_ms: u64,
     /// False if the follower is so far behind that the latest uses are missing.
     pub is_current: bool,
 }
 
 /// The number of pages of audit entries that one request reads.
-const PAGES_MAX: usize = 16;
+pub(crate) const PAGES_MAX: usize = 16;
 
 /// Returns the usage of these versions, with every use that any node had begun before the call. It checks no permission.
 pub fn key_usage<'a>(
     app: &'a Arc<AppState>,
     key: &'a Key,
     versions: Vec<Version>,
+    is_exportable: bool,
 ) -> BoxFuture<'a, Result<KeyUsage, OperationError>> {
     async move {
         let now_ms = app.cluster.read_barrier(app.deadline()).await?.now_ms();
@@ -43,6 +46,7 @@ pub fn key_usage<'a>(
                     .last()
                     .map_or(0, |point| point.time_us / 1000),
                 pruned_until_ms: progress.missing_until_ms,
+                exports_missing_until_ms: 0,
                 is_current: false,
             };
             let mut positions = BTreeMap::new();
@@ -63,6 +67,9 @@ pub fn key_usage<'a>(
                 if page.is_last {
                     break;
                 }
+            }
+            if is_exportable {
+                usage.exports_missing_until_ms = add_exports(view, keyring, name_key, &mut usage.versions)?;
             }
             Ok(usage)
         });

@@ -8,6 +8,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `uses` | reads uses from the audit log |
+//! | `exports` | reads exports from it |
 //! | `version_usage` | the stored usage of one key version |
 //! | `progress` | the stored position in the audit log, and the versions with the most encryptions |
 //! | `follower` | the job that updates those records, and removes those of destroyed versions |
@@ -20,6 +21,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod exports;
 mod follower;
 mod key_usage;
 mod lost_periods;
@@ -29,6 +31,7 @@ mod status;
 mod uses;
 mod version_usage;
 
+pub use exports::BACKUP_DESCRIPTION;
 pub use follower::usage_task;
 pub use key_usage::{KeyUsage, key_usage};
 pub use lost_periods::lost_periods;

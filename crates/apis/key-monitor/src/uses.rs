@@ -35,12 +35,13 @@ pub(crate) struct UsePage {
     pub missing_until_ms: u64,
 }
 
-const PAGE_ENTRIES: usize = 4096;
+pub(crate) const PAGE_ENTRIES: usize = 4096;
 const CALLER_CHARS_MAX: usize = 200;
 /// A whole accessor would let a reader who may use accessors look the token up, or revoke it.
 const ACCESSOR_CHARS: usize = 8;
-/// How the principal starts of the token that stands in for an administrator's certificate during one CLI command.
-const TEMPORARY_TOKEN: &str = "token:temporary-root/";
+/// How the principals start of a token without a display name, and of the one that stands in for an administrator's certificate
+/// during one CLI command.
+const NAMELESS_TOKENS: [&str; 2] = ["token:token/", "token:temporary-root/"];
 
 /// The first position of the audit entries of a Raft entry.
 pub(crate) fn start_of(index: u64) -> AuditKey {
@@ -111,33 +112,44 @@ fn secret_of(view: &StateView, record: &AuditRecord) -> io::Result<Option<Secret
 impl KeyUse {
     fn of(entry: &AuditEntry) -> Option<Self> {
         let (key_use, details) = (entry.key_use()?, entry.plain.as_ref().ok()?.as_ref()?);
-        let address = details.remote.parse::<SocketAddr>();
         Some(Self {
             entry: entry.key,
             operation: key_use.operation.clone(),
             items: key_use.items,
             caller: caller_name(details),
-            address: address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string()),
+            address: caller_address(details),
             request_ms: (key_use.opens_window || !key_use.counts_earlier_calls).then_some(entry.time_ms),
         })
     }
 }
 
-/// The user, role, device or key behind a credential, or otherwise its principal.
-fn caller_name(details: &PlainRecord) -> String {
-    let principal = details.principal.as_str();
-    let identity = details.identity.as_deref();
-    // Otherwise an administrator's commands would each be a caller, and displace the applications.
-    let administrator = || {
-        let creator = identity?.created_by.as_deref();
-        let creator = creator.filter(|_| principal.starts_with(TEMPORARY_TOKEN))?;
-        creator.label().or_else(|| creator.principal.clone())
+/// The caller's address, without its port.
+pub(crate) fn caller_address(details: &PlainRecord) -> String {
+    let address = details.remote.parse::<SocketAddr>();
+    address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string())
+}
+
+/// The user, role, device or key behind a credential or its creators, or otherwise the nearest principal with a name.
+/// Short-lived child tokens would each be a caller, and displace the applications.
+pub(crate) fn caller_name(details: &PlainRecord) -> String {
+    let (own_principal, identity) = (details.principal.as_str(), details.identity.as_deref());
+    let chain = || identity.into_iter().flat_map(AuditIdentity::chain);
+    let has_name = |principal: &&str| !NAMELESS_TOKENS.iter().any(|start| principal.starts_with(start));
+    let unlabelled = chain().take_while(|link| link.label().is_none());
+    let mut principals = unlabelled.map(|link| link.principal.as_deref().unwrap_or(own_principal));
+    let name = match (principals.find(has_name), chain().find_map(AuditIdentity::label)) {
+        (None, Some(label)) => label,
+        (Some(principal), Some(label)) => {
+            format!("{} via {label}", shortened(principal, 0).trim_end_matches('/'))
+        }
+        (principal, None) => shortened(principal.unwrap_or(own_principal), ACCESSOR_CHARS).to_owned(),
     };
-    let label = identity.and_then(AuditIdentity::label).or_else(administrator);
-    let name = label.unwrap_or_else(|| {
-        let accessor = AuditIdentity::accessor_of(principal).unwrap_or_default();
-        let hidden_part = accessor.get(ACCESSOR_CHARS..).unwrap_or_default();
-        principal[..principal.len() - hidden_part.len()].to_owned()
-    });
     redact_tokens(&name).chars().take(CALLER_CHARS_MAX).collect()
+}
+
+/// A principal with only the start of a token's accessor.
+fn shortened(principal: &str, accessor_chars: usize) -> &str {
+    let accessor = AuditIdentity::accessor_of(principal).unwrap_or_default();
+    let hidden_part = accessor.get(accessor_chars..).unwrap_or_default();
+    &principal[..principal.len() - hidden_part.len()]
 }

@@ -115,19 +115,30 @@ impl VersionUsage {
                 continue;
             };
             total.last_ms = time_ms;
-            self.callers
-                .retain(|other| other.caller != key_use.caller || other.operation != key_use.operation);
-            let caller_use = CallerUse {
+            self.add_caller(CallerUse {
                 caller: key_use.caller.clone(),
                 operation: key_use.operation.clone(),
                 address: key_use.address.clone(),
                 time_ms,
-            };
-            self.callers.insert(0, caller_use);
-            self.has_dropped_callers |= self.callers.len() > CALLERS_MAX;
-            self.callers.truncate(CALLERS_MAX);
+            });
         }
         !new_uses.is_empty()
+    }
+
+    /// Adds a use, unless its caller has a later one of that operation.
+    pub(crate) fn add_caller(&mut self, new_use: CallerUse) {
+        let is_same =
+            |other: &CallerUse| other.caller == new_use.caller && other.operation == new_use.operation;
+        let position = self
+            .callers
+            .partition_point(|other| other.time_ms > new_use.time_ms);
+        if self.callers[..position].iter().any(is_same) {
+            return;
+        }
+        self.callers.retain(|other| !is_same(other));
+        self.callers.insert(position, new_use);
+        self.has_dropped_callers |= self.callers.len() > CALLERS_MAX;
+        self.callers.truncate(CALLERS_MAX);
     }
 }
 

@@ -11,6 +11,7 @@ use crate::{
 use conclave_api::ApiResponse;
 use conclave_cluster::model::{Action, Version};
 use conclave_key_algorithms::{BackupVersion, Cancellation, KeyBackup, SecretText, SlowPool};
+use conclave_key_monitor::BACKUP_DESCRIPTION;
 use conclave_service::{
     keys::{KeyChange, KeyMaterial as StoredMaterial, NewKeyVersion},
     operations::OperationError,
@@ -106,7 +107,7 @@ async fn try_back_up(call: &Call, name: &FullName) -> Result<SecretText, VaultEr
     let numbers: Vec<u32> = all_versions.iter().map(|version| version.get()).collect();
     KeyBackup::check_version_numbers(&numbers).map_err(key_error)?;
 
-    let (operations, description) = (&call.app.operations, "key exported: plaintext backup");
+    let (operations, description) = (&call.app.operations, BACKUP_DESCRIPTION);
     let export = operations.export_key(
         &call.caller,
         &key.stored,

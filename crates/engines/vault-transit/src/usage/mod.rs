@@ -38,6 +38,7 @@ struct VersionReport {
     stored_ms: u64,
     /// The latest reason why uses may be missing. `None` if all are known.
     gap: Option<Gap>,
+    has_all_encryptions: bool,
 }
 
 /// A period in which uses may be missing, by its cause and its end.
@@ -46,6 +47,7 @@ enum Gap {
     Imported(u64),
     Restored(u64),
     Unrecorded(u64),
+    Exports(u64),
     /// The latest uses are missing.
     Behind,
 }
@@ -56,7 +58,7 @@ impl UsageReport {
         let tracker = call.app.operations.usage().ok_or(OperationError::Stopping)?;
         let in_use_days = tracker.settings().unused_after_days;
         let key_versions = versions::metadata(call, key, &versions).await?;
-        let key_usage = key_usage(&call.app, &key.stored, versions).await?;
+        let key_usage = key_usage(&call.app, &key.stored, versions, key.settings.exportable).await?;
         let mut reports = Vec::with_capacity(key_versions.len());
         for (key_version, usage) in key_versions.iter().zip(key_usage.versions) {
             let (stored_ms, restore_info) = (key_version.stored_ms, key.settings.restore_info);
@@ -67,6 +69,7 @@ impl UsageReport {
                 is_imported.then_some(Gap::Imported(stored_ms)),
                 Some(Gap::Restored(key_usage.restored_ms)),
                 Some(Gap::Unrecorded(key_usage.pruned_until_ms.max(usage.corrupt_ms))),
+                Some(Gap::Exports(key_usage.exports_missing_until_ms)),
                 (!key_usage.is_current).then_some(Gap::Behind),
             ];
             let gaps = gaps
@@ -77,6 +80,7 @@ impl UsageReport {
                 usage,
                 created_ms: key_version.created_ms,
                 stored_ms,
+                has_all_encryptions: gaps.clone().all(|gap| matches!(gap, Gap::Exports(_))),
                 gap: gaps.max_by_key(|gap| gap.until_ms()),
             });
         }
@@ -102,7 +106,10 @@ impl VersionReport {
 impl Gap {
     fn until_ms(self) -> u64 {
         match self {
-            Self::Imported(until_ms) | Self::Restored(until_ms) | Self::Unrecorded(until_ms) => until_ms,
+            Self::Imported(until_ms)
+            | Self::Restored(until_ms)
+            | Self::Unrecorded(until_ms)
+            | Self::Exports(until_ms) => until_ms,
             Self::Behind => u64::MAX,
         }
     }
@@ -113,6 +120,9 @@ impl Gap {
             Self::Imported(_) => "the key was imported",
             Self::Restored(_) => "the cluster was restored or recovered",
             Self::Unrecorded(_) => "their records were pruned early, or are corrupt",
+            Self::Exports(_) => {
+                "the key is exportable, and older audit entries are pruned or too many to search"
+            }
             Self::Behind => {
                 return "the latest uses are unknown, because the background task key-usage is behind"
                     .to_owned();

@@ -114,7 +114,7 @@ impl Renderer {
             "last_used_time": report.last_used_ms().map(format_time),
             "known_since": known_since_ms.map(format_time),
             "encryptions": self.has_nonces.then(|| usage.encryptions()),
-            "encryptions_complete": report.gap.is_none(),
+            "encryptions_complete": report.has_all_encryptions,
             "backed_up": report.stored_ms < self.backed_up_until_ms,
             "callers_complete": !usage.has_dropped_callers && callers.len() == caller_uses.len(),
             "callers": callers,
