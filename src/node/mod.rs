@@ -7,6 +7,7 @@
 //! | `sockets` | binds the listeners' addresses |
 //! | `api_address` | the address at which clients reach the node |
 //! | `assembly` | creates the components and connects them |
+//! | `client_revocations` | rejects client certificates that a PKI mount has revoked |
 //! | `tasks` | the list of long-lived tasks, with their failure policies |
 //! | `signals` | SIGHUP reloads; SIGTERM and SIGINT stop |
 //! | `reload` | reloads certificates, grants and the seal keys |
@@ -23,6 +24,7 @@ mod audit_events;
 mod backend_tests;
 #[cfg(test)]
 mod certificate_tests;
+mod client_revocations;
 mod config_source;
 mod metrics_listener;
 mod open_files;
@@ -40,6 +42,7 @@ pub use runtime_file::RuntimeFile;
 
 use crate::{allocator, backends::BACKENDS};
 use assembly::{Components, Foundation};
+use client_revocations::ClientRevocations;
 use conclave_api::MetricsRenderer;
 use conclave_cli_portable::version::{UNOPTIMIZED_ADVICE, is_optimized};
 use conclave_cluster::{
@@ -169,6 +172,7 @@ impl Node {
     ) -> Result<Self, RunError> {
         backends.register();
         conclave_certificates::register_engines(crate::backends::CERTIFICATE_ENGINES);
+        conclave_certificates::register_issuer_source(conclave_vault_pki::mount_issuers);
         conclave_effects::pause::register_sources(STATUS_SOURCES);
         create_data_dir(&config)
             .map_err(|error| start_error(&config.data_dir.display().to_string(), error))?;
@@ -192,10 +196,15 @@ impl Node {
             backends,
             cluster,
             certificates,
-            tls,
+            tls: tls.clone(),
             stop: supervisor.stop_signal(),
         };
         let components = Arc::new(foundation.assemble(exposition)?);
+        let app = Arc::downgrade(&components.app);
+        components
+            .app
+            .identifier
+            .add_certificate_check(Arc::new(ClientRevocations { app, tls }));
         tasks::spawn_all(&supervisor, &components, sockets, backends);
 
         runtime_file

@@ -26,6 +26,9 @@ struct Row {
     revocation: Option<Revocation>,
 }
 
+/// The entries that one scan found, and the key at which it continues.
+type Scan = (Vec<(IndexKey, InventoryEntry)>, Option<IndexKey>);
+
 impl CertificateStore {
     /// Audits a listing, and returns one page.
     pub fn inventory<'a>(
@@ -97,6 +100,29 @@ impl CertificateStore {
 
 impl Snapshot {
     fn inventory(&self, query: &InventoryQuery) -> Result<InventoryPage> {
+        // The certificates of a revoked CA have no revocations of their own.
+        let kinds: &[u8] = match query.state {
+            StateFilter::Revoked if query.revoked_issuers.is_empty() => &[kind::REVOCATION],
+            StateFilter::Revoked => &[kind::REVOCATION, kind::CERTIFICATE],
+            _ => &[kind::CERTIFICATE],
+        };
+        let (mut entries, mut next_keys) = (Vec::new(), Vec::new());
+        for scanned_kind in kinds {
+            let (scanned_entries, next_key) = self.scan_inventory(*scanned_kind, query)?;
+            entries.extend(scanned_entries);
+            next_keys.extend(next_key);
+        }
+        entries.sort_by_key(|(key, _)| *key);
+        next_keys.extend(entries.get(query.limit).map(|(key, _)| *key));
+        let next_key = next_keys.into_iter().min();
+        entries.retain(|(key, _)| next_key.is_none_or(|next_key| *key < next_key));
+        Ok(InventoryPage {
+            certificates: entries.into_iter().map(|(_, entry)| entry).collect(),
+            next_cursor: next_key.map(|key| key.handle().to_string()),
+        })
+    }
+
+    fn scan_inventory(&self, scanned_kind: u8, query: &InventoryQuery) -> Result<Scan> {
         let (expiries_ms, filter) = (query.expiries_ms(self.now_ms()), query.key_filter(&self.layout));
         let first = IndexKey::first_at(*expiries_ms.start()).max(query.cursor);
         let last = IndexKey::last_at(*expiries_ms.end());
@@ -106,11 +132,7 @@ impl Snapshot {
         };
         // A page that has scanned the whole mount is not worth ending early.
         let page_time = PAGE_TIME * if query.without_successor { 25 } else { 1 };
-        let scanned_kind = match query.state {
-            StateFilter::Revoked => kind::REVOCATION,
-            _ => kind::CERTIFICATE,
-        };
-        let (mut page, mut key_count, start_time) = (InventoryPage::default(), 0, Instant::now());
+        let (mut entries, mut next_key, mut key_count, start_time) = (Vec::new(), None, 0, Instant::now());
         self.scan(scanned_kind, &[], first.handle(), &mut |handle, lease| {
             let key = IndexKey::from(handle);
             if key > last {
@@ -122,19 +144,19 @@ impl Snapshot {
                 && filter.may_match(key)
                 && successors
                     .as_ref()
-                    .is_none_or(|successors| successors.is_last(key, lease))
+                    .map_or(Ok(true), |successors| successors.is_last(key, lease))?
                 && let Some(row) = self.row(scanned_kind, lease, query)?
                 && expiries_ms.contains(&row.not_after_ms())
             {
-                is_next = page.certificates.len() == query.limit;
+                is_next = entries.len() == query.limit;
                 if !is_next {
-                    page.certificates.push(row.into_entry(self.now_ms()));
+                    entries.push((key, row.into_entry(self.now_ms())));
                 }
             }
-            page.next_cursor = is_next.then(|| handle.to_string());
+            next_key = is_next.then_some(key);
             Ok(stop_if(is_next))
         })?;
-        Ok(page)
+        Ok((entries, next_key))
     }
 
     /// The row of a certificate or a revocation, if it matches the filters other than those on expiry and successors.
@@ -145,18 +167,37 @@ impl Snapshot {
             };
             let stored = self.certificate(&revocation.serial)?;
             let stored = stored.filter(|stored| stored.certificate.list == revocation.list);
+            let is_match =
+                query.matches(stored.as_ref()) && query.matches_issuer(&revocation.issuer, &revocation.list);
             let revocation = Some(revocation);
-            return Ok(query
-                .matches(stored.as_ref())
-                .then_some(Row { stored, revocation }));
+            return Ok(is_match.then_some(Row { stored, revocation }));
         }
         let stored = self.certificate_by_id(lease)?;
         let Some(stored) = stored.filter(|stored| query.matches(Some(stored))) else {
             return Ok(None);
         };
-        let revocation = self.revocation(&stored.certificate.list, &stored.certificate.serial)?;
-        let is_match =
-            revocation.is_none() || !matches!(query.state, StateFilter::Valid | StateFilter::Expired);
+        let certificate = &stored.certificate;
+        if !query.matches_issuer(&certificate.issuer, &certificate.list) {
+            return Ok(None);
+        }
+        let own_revocation = self.revocation(&certificate.list, &certificate.serial)?;
+        let has_own_revocation = own_revocation.is_some();
+        let revocation = own_revocation.or_else(|| {
+            let issuers = &query.revoked_issuers;
+            let revoked_ms = *issuers
+                .get(&certificate.list)
+                .or(issuers.get(&certificate.issuer))?;
+            (revoked_ms <= certificate.not_after_ms).then(|| Revocation {
+                revoked_ms,
+                ..Revocation::of(certificate)
+            })
+        });
+        let is_match = match query.state {
+            StateFilter::Valid | StateFilter::Expired => revocation.is_none(),
+            // The scan of revocations finds the others.
+            StateFilter::Revoked => revocation.is_some() && !has_own_revocation,
+            StateFilter::Unexpired | StateFilter::All => true,
+        };
         let stored = Some(stored);
         Ok(is_match.then_some(Row { stored, revocation }))
     }

@@ -9,7 +9,7 @@ use crate::{
 use conclave_service::operations::OperationError;
 use conclave_types::{name::matches_glob, time::parse_duration};
 use jiff::Timestamp;
-use std::ops::RangeInclusive;
+use std::{collections::HashMap, ops::RangeInclusive};
 
 /// The query parameters of `GET MOUNT/inventory`.
 pub const INVENTORY_PARAMETERS: [&str; 9] = [
@@ -32,6 +32,10 @@ pub struct InventoryQuery {
     name: Option<String>,
     role: Option<String>,
     requester: Option<String>,
+    /// An issuer's ID, or the name of a list. The engine sets it, because it resolves the names of issuers.
+    pub issuer: Option<String>,
+    /// When CAs were revoked, by issuer ID or list. The engine sets it too.
+    pub revoked_issuers: HashMap<String, u64>,
     pub(crate) state: StateFilter,
     expires_after: Option<TimeBound>,
     expires_before: Option<TimeBound>,
@@ -102,6 +106,8 @@ impl InventoryQuery {
             name: text("name").map(|name| name.to_lowercase()),
             role: text("role"),
             requester: text("requester"),
+            issuer: None,
+            revoked_issuers: HashMap::new(),
             state: state.unwrap_or(StateFilter::Unexpired),
             expires_after: time("expires_after")?,
             expires_before: time("expires_before")?,
@@ -136,6 +142,12 @@ impl InventoryQuery {
             filter.add_requester(layout, &search_key(requester));
         }
         filter
+    }
+
+    pub(crate) fn matches_issuer(&self, id: &str, list: &str) -> bool {
+        self.issuer
+            .as_deref()
+            .is_none_or(|issuer| issuer == id || issuer == list)
     }
 
     /// Whether the filters on name, role and requester match. None matches a certificate that is not stored.

@@ -1,5 +1,5 @@
 //! The X.509 and SSH certificates that secrets engines have issued, their revocations, and the published revocation lists
-//! (rule 18). It parses no certificate: serial numbers, names and encodings are opaque.
+//! (rule 18). Only the check of chains parses certificates; elsewhere serial numbers, names and encodings are opaque.
 //!
 //! Everything is stored as *engine records*: leases without a parent, which expire automatically and survive every restore.
 //!
@@ -22,8 +22,11 @@
 //! | `restores` | revocations that a restore may have lost |
 //! | `inventory`, `inventory_query` | listing certificates |
 //! | `successors` | finding certificates without a successor |
-//! | `chains` | finding revoked certificates in an issuer's chain |
+//! | `ca_directory` | the CAs of all PKI mounts, and which of them signed a certificate |
+//! | `chains` | whether a certificate or a CA above it is revoked |
 //! | `status` | what operators must act on, in all mounts |
+//! | `unexpired` | whether an issuer has unexpired certificates |
+//! | `problems` | what keeps an issuer from issuing |
 //! | `removal` | destroying a removed mount's records |
 //! | `metric_definitions` | names and descriptions of the metrics |
 //!
@@ -33,6 +36,7 @@
 
 mod audit_details;
 mod batch;
+mod ca_directory;
 mod capacity;
 mod certificate;
 mod chains;
@@ -44,6 +48,7 @@ mod items;
 mod layout;
 mod list_records;
 mod metric_definitions;
+mod problems;
 mod publication;
 mod removal;
 mod requester;
@@ -53,24 +58,25 @@ mod snapshot;
 mod status;
 mod store;
 mod successors;
+mod unexpired;
 
 pub use batch::Batch;
+pub use ca_directory::{CaCertificate, MountIssuers, register_issuer_source};
 pub use certificate::{Certificate, CertificateKind, StoredCertificate};
-pub use chains::{ChainLink, SignerName, SignerSpec};
+pub use chains::{ChainCheck, ChainRevocation};
 pub use conclave_proto::certificates::{InventoryPage, ListImport, RevocationStatus};
 pub use inventory_query::{INVENTORY_PARAMETERS, InventoryQuery};
 pub use issuance::{CERTIFICATES_MAX, DEFAULT_RETENTION_MS, NewCertificate, with_engine_grants};
 pub use items::{Item, ItemContent, ItemKey};
 pub use list_records::ListInfo;
+pub use problems::{IssuerSpec, LongestCertificate};
 pub use publication::{ListDraft, ListRequest, PublishedList, SignedList};
 pub use removal::clean_up;
 pub use requester::Requester;
 pub use restores::{ListSpec, SerialStatus};
 pub use revocation::{REVOCATIONS_MAX, Revocation, Revoked};
 pub use snapshot::Snapshot;
-pub use status::{
-    CertificateEngine, IssuerSpec, MountDescription, certificate_status, register_engines, status_task,
-};
+pub use status::{CertificateEngine, MountDescription, certificate_status, register_engines, status_task};
 pub use store::CertificateStore;
 
 use conclave_service::operations::OperationError;

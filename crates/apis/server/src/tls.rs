@@ -138,6 +138,17 @@ impl Tls {
         Ok(())
     }
 
+    /// Whether the client CAs accept a chain, which starts with the client's own certificate.
+    pub fn accepts_client(&self, chain: &[CertificateDer<'static>]) -> bool {
+        let in_use = self.current();
+        chain.split_first().is_some_and(|(leaf, intermediates)| {
+            matches!(
+                in_use.verifier.verify_chain(leaf, intermediates, UnixTime::now()),
+                Ok(Some(_))
+            )
+        })
+    }
+
     pub fn current(&self) -> Arc<LoadedTls> {
         self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -50,10 +50,13 @@ impl ClientChain {
         self.chain().first().ok_or_else(|| invalid(NO_CERTIFICATE))
     }
 
-    /// Whether the cluster has revoked the client's certificate, possibly after the handshake.
+    /// Whether the cluster has revoked the client's certificate or locked out its owner, possibly after the handshake.
     pub(super) async fn is_revoked(&self, app: &AppState, deadline: Instant) -> Result<bool, OperationError> {
         if !app.revocations.are_known(deadline).await {
             return Err(OperationError::NoMajority);
+        }
+        if app.identifier.is_locked_out(&self.0, deadline).await {
+            return Ok(true);
         }
         let revocations = app.revocations.certificates();
         Ok(self

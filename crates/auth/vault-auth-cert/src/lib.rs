@@ -8,6 +8,7 @@
 //! | `certificate` | the names and extensions of a client certificate |
 //! | `role`, `roles` | trusted certificates and their constraints, and the routes for them |
 //! | `crls` | certificate revocation lists |
+//! | `revocations` | those lists together with the revocations of PKI mounts |
 //! | `config` | mount-wide settings |
 //! | `mount_record` | requires that settings and CRLs are unchanged when the token is issued |
 //! | `client_chain` | the certificates that a client presented |
@@ -24,6 +25,7 @@ mod crls;
 mod login;
 mod mount_record;
 mod renewal;
+mod revocations;
 mod role;
 mod roles;
 

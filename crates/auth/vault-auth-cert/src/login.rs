@@ -5,6 +5,7 @@ use super::{
     client_chain::ClientChain,
     config::Config,
     crls::Crls,
+    revocations::KnownRevocations,
     role::{CertificateRejection, Role},
 };
 use conclave_api::{ApiResponse, AppState};
@@ -68,7 +69,7 @@ async fn login(call: PublicCall, client_chain: ClientChain, body: Body) -> Resul
         address: &address,
         client_chain: &client_chain,
         certificate: Arc::new(certificate),
-        crls: crls.record_or_default(),
+        revocations: KnownRevocations::new(&app, crls.record_or_default()).await?,
         deadline,
     };
     let login_name = name.clone().unwrap_or_else(|| alias.clone());
@@ -109,7 +110,7 @@ struct LoginAttempt<'a> {
     address: &'a MountAddress,
     client_chain: &'a ClientChain,
     certificate: Arc<Certificate>,
-    crls: Arc<Crls>,
+    revocations: KnownRevocations,
     deadline: Instant,
 }
 
@@ -137,9 +138,9 @@ impl LoginAttempt<'_> {
         else {
             return Ok(Err(CertificateRejection::untrusted()));
         };
-        let chain_check = role
-            .record
-            .check_chain(&self.certificate, self.client_chain.chain(), &self.crls);
+        let chain_check =
+            role.record
+                .check_chain(&self.certificate, self.client_chain.chain(), &self.revocations);
         Ok(chain_check.map(|()| (name, role)))
     }
 
@@ -147,10 +148,10 @@ impl LoginAttempt<'_> {
     /// for a CA.
     async fn first_matching_role(&self) -> Result<Result<String, CertificateRejection>, VaultError> {
         let (certificate, chain) = (self.certificate.clone(), self.client_chain.chain().clone());
-        let crls = self.crls.clone();
+        let revocations = self.revocations.clone();
         let check_role = move |record: &str, role: Arc<Role>| {
             let (_, name) = record.split_once('/')?;
-            let chain_check = role.check_chain(&certificate, &chain, &crls);
+            let chain_check = role.check_chain(&certificate, &chain, &revocations);
             Some(chain_check.map(|()| (role.trusts_ca(), name.to_owned())))
         };
         let (home, accessor) = (

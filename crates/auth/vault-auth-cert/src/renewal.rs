@@ -6,6 +6,7 @@ use super::{
     client_chain::ClientChain,
     config::Config,
     crls::Crls,
+    revocations::KnownRevocations,
     role::{CertificateRejection, Role},
 };
 use conclave_service::operations::OperationError;
@@ -51,11 +52,12 @@ pub(super) async fn current_parameters(
             ));
         }
         let crls = Crls::load(app, home, accessor, deadline).await?;
+        let revocations = KnownRevocations::new(app, crls.record_or_default()).await?;
         let chain_check = match client_chain.is_revoked(app, deadline).await? {
             true => Err(CertificateRejection::revoked()),
             false => role
                 .record
-                .check_chain(&certificate, client_chain.chain(), &crls.record_or_default()),
+                .check_chain(&certificate, client_chain.chain(), &revocations),
         };
         chain_check.map_err(|rejection| into_operation_error(VaultError::from(rejection)))?;
     }

@@ -1,6 +1,6 @@
 //! A certificate role: which certificates it trusts, the constraints on their names, and its token settings.
 
-use super::{certificate::Certificate, crls::Crls};
+use super::{certificate::Certificate, revocations::KnownRevocations};
 use conclave_catalog::registry::Record;
 use conclave_files::{
     certificate_flaws::{CertificateFlaw, describe_tls_error},
@@ -352,30 +352,25 @@ impl Role {
         &self,
         certificate: &Certificate,
         chain: &[CertificateDer<'static>],
-        crls: &Crls,
+        revocations: &KnownRevocations,
     ) -> Result<(), CertificateRejection> {
         if !self.wanted.matches(certificate) {
             return Err(CertificateRejection::Names);
         }
         let (now, to_rejection) = (UnixTime::now(), CertificateRejection::Certificate);
-        let mut role_certificates = self.certificates().map_err(to_rejection)?;
+        let mut role_certificates = revocations.unrevoked(&self.certificates().map_err(to_rejection)?)?;
         role_certificates.retain(|certificate| {
-            let is_dated = matches!(
+            !matches!(
                 check_validity_and_usage(certificate, now),
                 Err(CertificateError::Expired | CertificateError::NotValidYet)
-            );
-            !is_dated && !crls.is_revoked(certificate)
+            )
         });
         // Drop revoked intermediates instead of failing: another path to the CA may avoid them.
-        let (leaf, intermediates) = chain.split_at(chain.len().min(1));
-        if leaf.iter().any(|leaf| crls.is_revoked(leaf)) {
+        let unrevoked = revocations.unrevoked(chain)?;
+        if unrevoked.first() != chain.first() {
             return Err(CertificateRejection::revoked());
         }
-        let intermediates = intermediates
-            .iter()
-            .filter(|certificate| !crls.is_revoked(certificate));
-        let chain: Vec<_> = leaf.iter().chain(intermediates).cloned().collect();
-        let verification = RoleTrustStore::new(&role_certificates).verify_chain(&chain, now);
+        let verification = RoleTrustStore::new(&role_certificates).verify_chain(&unrevoked, now);
         verification.map_err(|error| to_rejection(describe_tls_error(&error)))
     }
 }

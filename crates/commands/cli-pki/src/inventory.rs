@@ -1,7 +1,7 @@
 //! `inventory`, for both engines, and `conclave pki show`.
 
 use crate::{
-    Engine, Mount, MountArgs, ROLE,
+    Engine, ISSUER, Mount, MountArgs, ROLE,
     certificate::{Certificate, format_time_s},
     setup::parse_ttl_s,
 };
@@ -33,6 +33,9 @@ pub struct Inventory {
     /// Only those of this role
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
+    /// Only those of the issuer with this name or ID
+    #[arg(long, value_name = "ISSUER")]
+    issuer: Option<String>,
     /// Only those that this identity, or a token that it created, requested: user:NAME, role:NAME, entity:ID, key:ID or a token's
     /// accessor
     #[arg(long, value_name = "IDENTITY")]
@@ -69,10 +72,14 @@ pub struct Show {
 
 impl Inventory {
     pub async fn run(&self, engine: Engine, format: Format) -> Result<(), CliError> {
-        let list = async |mount: &Mount<'_>, role: Option<&str>| self.list(mount, role, format).await;
-        self.mount
-            .select(engine)
-            .run_with_option(ROLE, self.role.as_deref(), format, list)
+        let (selection, role) = (self.mount.select(engine), self.role.as_deref());
+        if role.is_some_and(|role| role.contains('/')) {
+            let list = async |mount: &Mount<'_>, role: Option<&str>| self.list(mount, role, format).await;
+            return selection.run_with_option(ROLE, role, format, list).await;
+        }
+        let list = async |mount: &Mount<'_>, _: Option<&str>| self.list(mount, role, format).await;
+        selection
+            .run_with_option(ISSUER, self.issuer.as_deref(), format, list)
             .await
     }
 
@@ -85,6 +92,11 @@ impl Inventory {
             let request = self.request(mount, role, cursor, (limit - count).min(PAGE_ENTRIES))?;
             let response = mount.session.send_quietly(request).await?;
             let page: InventoryPage = response.data()?;
+            if self.issuer.is_some() && response.data::<Value>()?["issuer_id"].is_null() {
+                return Err(CliError::Invalid(
+                    "this node cannot filter by issuer; upgrade it".to_owned(),
+                ));
+            }
             let lines = match format {
                 Format::Json => page
                     .certificates
@@ -128,6 +140,12 @@ impl Inventory {
         limit: usize,
     ) -> Result<VaultRequest, CliError> {
         let mut request = VaultRequest::read(&mount.route("inventory"));
+        if let Some(issuer) = &self.issuer {
+            request = request.query(
+                "issuer_ref",
+                path_segment("issuer", mount.own_name(ISSUER, issuer)?)?,
+            );
+        }
         for (name, value) in [
             ("name", self.name.clone()),
             ("role", role.map(str::to_owned)),
@@ -174,6 +192,7 @@ impl Show {
         let revocation_time = view["revocation_time"]
             .as_i64()
             .filter(|time_s| *time_s > 0)
+            .or(view["issuer_revocation_time"].as_i64())
             .map(format_time_s);
         let state = match revocation_time {
             Some(_) => "revoked",

@@ -2,7 +2,7 @@
 
 use crate::{CliError, input::Confirmation, output::Format, tls};
 use clap::{Args, Command, Subcommand};
-use conclave_cli_pki::{MountAction, MountArgs, RevokedCertificate};
+use conclave_cli_pki::{MountAction, MountArgs, Revoke, RevokedCertificate};
 use std::path::PathBuf;
 
 /// Run CAs in PKI mounts, and issue their certificates
@@ -21,11 +21,14 @@ enum Action {
     Mount(Box<MountAction>),
     /// Revoke a certificate permanently, and put it on its mount's CRL
     ///
-    /// A token needs `update` on revoke.
+    /// Without --mount, it finds the mount that issued the certificate. Conclave's own logins then reject it, and for a CA all
+    /// that it issued. A file without --mount or --namespace is also revoked as by `conclave tls revoke`, if you may do that.
+    ///
+    /// A token needs `update` on revoke, or on issuer/ID/revoke for one of the mount's own issuers.
     #[command(group(clap::ArgGroup::new("which").required(true)))]
-    #[command(override_usage = "conclave pki revoke [OPTIONS] <--serial <HEX>|--mount <PATH> CERTIFICATE>")]
+    #[command(override_usage = "conclave pki revoke [OPTIONS] <--serial <HEX>|CERTIFICATE>")]
     Revoke {
-        /// The certificate's PEM file, with --mount. Without that option it acts as `conclave tls revoke`, which changes no CRL
+        /// The certificate's PEM file
         #[arg(group = "which")]
         certificate: Option<PathBuf>,
         #[arg(long, hide = true, value_name = "HEX", group = "which", conflicts_with_all = ["mount", "namespace"])]
@@ -33,6 +36,9 @@ enum Action {
         /// The certificate's serial number. See `conclave pki inventory`
         #[arg(long, value_name = "HEX", group = "which")]
         serial: Option<String>,
+        /// With --serial: the name or ID of its issuer. Needed if the mount has not stored the certificate
+        #[arg(long, value_name = "ISSUER", conflicts_with_all = ["certificate", "fingerprint"])]
+        issuer: Option<String>,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -57,20 +63,29 @@ impl Pki {
                 certificate,
                 fingerprint,
                 serial,
+                issuer,
                 yes,
                 target,
             } => {
-                let issued_certificate = match (&serial, &certificate) {
-                    (Some(serial), _) => RevokedCertificate::Serial(serial),
-                    (_, Some(path)) if target.mount.is_some() || target.scope.is_explicit() => {
-                        RevokedCertificate::File(path)
-                    }
-                    _ => {
-                        return tls::revoke(certificate, fingerprint, yes, &target.scope.connection, format)
-                            .await;
-                    }
+                let revoke = |certificate| Revoke {
+                    certificate,
+                    issuer: issuer.as_deref(),
+                    mount: &target,
+                    is_confirmed: yes,
                 };
-                conclave_cli_pki::revoke(&target, issued_certificate, &Confirmation::new(yes), format).await
+                if let Some(serial) = &serial {
+                    return revoke(RevokedCertificate::Serial(serial)).run(format).await;
+                }
+                if let Some(path) = &certificate {
+                    let revoke = revoke(RevokedCertificate::File(path));
+                    if target.mount.is_some() || target.scope.is_explicit() {
+                        return revoke.run(format).await;
+                    }
+                    if tls::has_other_ca(path) && revoke.run_also_on_nodes(format).await? {
+                        return Ok(());
+                    }
+                }
+                tls::revoke(certificate, fingerprint, yes, &target.scope.connection, format).await
             }
         }
     }

@@ -39,7 +39,7 @@ enum TlsAction {
     /// Make every node reject a client or node certificate permanently
     ///
     /// That includes open connections. Other certificates with the same name stay valid. No CRL changes: if a PKI mount issued
-    /// the certificate, also run `conclave pki revoke FILE --mount PATH`.
+    /// the certificate, use `conclave pki revoke FILE`.
     #[command(group(clap::ArgGroup::new("which").required(true)))]
     Revoke {
         /// The certificate's PEM file. Of a chain, the first certificate is revoked
@@ -403,7 +403,7 @@ pub(crate) async fn revoke(
 }
 
 /// Whether a certificate is from a CA that neither `tls init` nor the cluster created.
-fn has_other_ca(path: &Path) -> bool {
+pub(crate) fn has_other_ca(path: &Path) -> bool {
     let chain = files::pem::certificates(path).unwrap_or_default();
     let leaf = chain
         .first()

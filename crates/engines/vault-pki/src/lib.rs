@@ -13,6 +13,7 @@
 //! | `fields`, `formats` | the request fields and the response formats that several routes have |
 //! | `access` | the requests that use a key, for the `access` report |
 //! | `expiry` | the issuers whose expiry is monitored |
+//! | `chain_source` | the issuers, for the check of chains |
 //! | `errors` | conversion of errors, and the retry after a concurrent change |
 //!
 //! `crates/services/operations/src/keys` stores the private keys, `conclave-certificates` stores what was issued, and `conclave-x509`
@@ -26,6 +27,7 @@
 mod access;
 mod acme;
 mod authority;
+mod chain_source;
 mod errors;
 mod expiry;
 mod fields;
@@ -37,6 +39,7 @@ mod roles;
 mod scope;
 mod signing;
 
+pub use chain_source::mount_issuers;
 pub use conclave_acme::metric_definitions::register as register_acme_metrics;
 
 use conclave_certificates::CertificateEngine;

@@ -3,15 +3,17 @@
 use crate::{
     authority::{CaKey, Issuer, Usage, private_keys},
     errors::{is_rejection, key_error},
+    expiry::check_chain_expiry,
     scope::Scope,
 };
 use conclave_certificates::{
-    Batch, Certificate as CertificateSummary, CertificateKind, DEFAULT_RETENTION_MS, NewCertificate,
+    Batch, Certificate as CertificateSummary, CertificateKind, ChainCheck, DEFAULT_RETENTION_MS,
+    NewCertificate,
 };
 use conclave_cluster::command::Precondition;
 use conclave_key_algorithms::{KeyError, KeyMaterial, SlowPool};
 use conclave_service::keys::Key;
-use conclave_vault::errors::VaultError;
+use conclave_vault::errors::{VaultError, invalid};
 use conclave_x509::{
     Certificate, CertificateFields, CertificateTemplate, SignatureAlgorithm, UnsignedCertificate,
 };
@@ -66,17 +68,35 @@ async fn sign_prepared(
     order: CertificateOrder<'_>,
 ) -> Result<Certificate, VaultError> {
     let key = find_key(scope, issuer, Usage::Issuing).await?;
+    confirm_rejection(scope, issuer, check_chain_expiry(scope.app, issuer)).await?;
+    confirm_rejection(scope, issuer, check_chain(scope, issuer).await).await?;
     let summary = summary(&unsigned, &issuer.id, issuer.list_name(), order.role);
     let preconditions = [order.preconditions, &[issuer.authority.unchanged]].concat();
     let (store, is_stored) = (scope.certificates(), order.storage.is_some());
     let stored_material = store
         .key_for_certificate(scope.caller, &key, &preconditions, &summary, is_stored)
         .await?;
+    // Only now has this node applied every revocation that was acknowledged before the request.
+    check_chain(scope, issuer).await?;
     let certificate = compute(private_keys::decode(&stored_material)?, |key| unsigned.sign(key)).await?;
     if let Some(batch) = order.storage {
         store_certificate(scope, &certificate, &summary, batch).await?;
     }
     Ok(certificate)
+}
+
+/// Rejects an issuer that any mount has revoked, directly or through a CA above it.
+pub(crate) async fn check_chain(scope: Scope<'_>, issuer: &Issuer) -> Result<(), VaultError> {
+    match ChainCheck::new(scope.app)
+        .await?
+        .issuer(&scope.mount.store(), &issuer.id)?
+    {
+        Some(_) => Err(invalid(format!(
+            "issuer {} is revoked, or has a revoked CA in its chain, and cannot issue certificates",
+            issuer.label()
+        ))),
+        None => Ok(()),
+    }
 }
 
 pub(crate) async fn store_certificate(

@@ -2,9 +2,10 @@
 
 use crate::{call::Call, errors::NativeError};
 use conclave_api::{ApiResponse, token_auth::SecretAccess};
+use conclave_certificates::ChainCheck;
 use conclave_cluster::model::Version;
 use conclave_proto::messages::ErrorCode;
-use conclave_reports::{ValueAccess, prepare_exposure_with, prepare_exposure_with_writes};
+use conclave_reports::{ExposureOptions, ValueAccess, prepare_exposure_with};
 use conclave_service::operations::{ComparisonPermit, OperationError};
 use conclave_types::{grants::Action as Right, name::FullName};
 use futures::future::BoxFuture;
@@ -14,12 +15,19 @@ pub(crate) async fn run(uri: Uri, call: Call) -> Result<ApiResponse, NativeError
     let assesses_writes = assesses_writes(&uri)?;
     let (request, permit) = super::begin(&call, "exposure").await?;
     let (app, caller) = (call.app.clone(), call.caller.clone());
-    let access: Box<dyn ValueAccess> = Box::new(CallerAccess(call));
-    let (search, selection, deadline) = (&app.audit_search, request.selection, app.deadline());
-    let job = match assesses_writes {
-        true => prepare_exposure_with_writes(search, &caller, selection, Some(access), deadline),
-        false => prepare_exposure_with(search, &caller, selection, Some(access), deadline),
+    let chains = ChainCheck::new(&app).await?.for_verifiers();
+    let options = ExposureOptions {
+        access: Some(Box::new(CallerAccess(call))),
+        chains: Some(chains),
+        assesses_writes,
     };
+    let job = prepare_exposure_with(
+        &app.audit_search,
+        &caller,
+        request.selection,
+        options,
+        app.deadline(),
+    );
     Ok(super::respond(permit, job.await?))
 }
 

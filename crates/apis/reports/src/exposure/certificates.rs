@@ -3,15 +3,15 @@
 use crate::ReportError;
 use conclave_audit::CertificateDetails;
 use conclave_audit_search::{LogSnapshot, MountDirectory};
-use conclave_certificates::Snapshot;
+use conclave_certificates::{ChainCheck, Snapshot};
 use conclave_types::{name::StorePath, shell::shell_word, time::format_time_ms};
 
 const NAMES_MAX: usize = 5;
 const CA_CAUTION: &str = "revoking it invalidates all that this CA issued, and a root can only be distrusted; if its key is \
                           not in a mount that you trust, ";
 
-/// What became of a certificate.
-pub(super) struct CertificateState {
+/// What became of a certificate or an ACME account.
+pub(super) struct CredentialState {
     /// The detail of its row. Expired certificates have the same, so they share one.
     pub(super) description: String,
     /// `None` if that is unknown.
@@ -23,12 +23,13 @@ pub(super) struct CertificateState {
 pub(super) fn assess(
     log: &LogSnapshot,
     mounts: &MountDirectory,
+    chains: Option<&ChainCheck>,
     store: &StorePath,
     certificate: &CertificateDetails,
-) -> Result<CertificateState, ReportError> {
+) -> Result<CredentialState, ReportError> {
     let now_ms = log.view().time_ms();
     if certificate.expires_ms.is_some_and(|time_ms| time_ms <= now_ms) {
-        return Ok(CertificateState {
+        return Ok(CredentialState {
             description: "expired certificates".to_owned(),
             is_valid: Some(false),
             explanation: None,
@@ -36,6 +37,10 @@ pub(super) fn assess(
     }
     let snapshot = Snapshot::new(log.view().clone(), log.keyring().clone(), store, now_ms);
     let mount = mounts.get(store).filter(|mount| mount.live.is_some());
+    let ca_revocation = chains
+        .map(|chains| chains.ca(store, &certificate.list))
+        .transpose()?
+        .flatten();
     let (is_valid, explanation) = match mount {
         _ if snapshot
             .revocation(&certificate.list, &certificate.serial)?
@@ -43,6 +48,7 @@ pub(super) fn assess(
         {
             (Some(false), "revoked".to_owned())
         }
+        _ if ca_revocation.is_some() => (Some(false), "its CA is revoked".to_owned()),
         None => (
             None,
             "its mount is removed: restore that to revoke it, or stop trusting its CA".to_owned(),
@@ -55,9 +61,6 @@ pub(super) fn assess(
             };
             let is_stored = snapshot.certificate(&certificate.serial)?.is_some();
             let (target, note) = match is_stored {
-                false if engine == "pki" => {
-                    ("FILE".to_owned(), "it is not stored, so its file is needed to ")
-                }
                 false => (
                     format!("--serial {} --issuer {}", certificate.serial, certificate.issuer),
                     "",
@@ -65,28 +68,31 @@ pub(super) fn assess(
                 _ if certificate.kind == "ca" => (format!("--serial {}", certificate.serial), CA_CAUTION),
                 _ => (format!("--serial {}", certificate.serial), ""),
             };
-            let namespace = if mount.namespace.is_empty() {
-                "root"
-            } else {
-                &mount.namespace
-            };
             let explanation = format!(
-                "expires {}; {note}revoke: conclave {engine} revoke {target} --mount {} --namespace {}",
+                "expires {}; {note}revoke: conclave {engine} revoke {target} --mount {} {}",
                 certificate
                     .expires_ms
                     .map_or_else(|| "never".to_owned(), format_time_ms),
                 shell_word(mount.path.trim_end_matches('/')),
-                shell_word(namespace)
+                namespace_option(&mount.namespace)
             );
             // One that should be stored and is not was either never returned, or lost in a restore.
             ((is_stored || !certificate.is_stored).then_some(true), explanation)
         }
     };
-    Ok(CertificateState {
+    Ok(CredentialState {
         description: describe(certificate),
         is_valid,
         explanation: Some(explanation),
     })
+}
+
+/// A suggested command must not depend on the reader's current namespace.
+pub(super) fn namespace_option(path: &str) -> String {
+    format!(
+        "--namespace {}",
+        shell_word(if path.is_empty() { "root" } else { path })
+    )
 }
 
 /// Offboarding finds the serial number after `certificate `.

@@ -4,6 +4,7 @@
 
 use super::{
     Exposure,
+    acme::{self, BindingKeys},
     credential_entries::{
         created_secret_id, created_wrapping_token, credential_name, is_own_creation, issued_principal,
         recorded_secret_id, spent_wrapping_token,
@@ -29,6 +30,7 @@ pub(super) struct Descendants {
     principals: BTreeSet<String>,
     /// The accessors of the secret IDs.
     secret_ids: BTreeSet<String>,
+    pub binding_keys: BindingKeys,
     pub wrapping_tokens: WrappingTokens,
     /// Whether the identity is the accessor of a wrapping token or a secret ID, which are no callers.
     pub is_root_indirect: bool,
@@ -76,6 +78,9 @@ impl Descendants {
             descendants.scan_generation(exposure, generation, output)?;
         }
         descendants.is_truncated |= descendants.next != Generation::default();
+        // An account creates no further credentials but certificates.
+        let accounts = descendants.binding_keys.find_accounts(exposure, output)?;
+        descendants.principals.extend(accounts);
         let role_ids = mem::take(&mut descendants.unfollowed.pending_role_ids);
         for path in role_ids.find_sufficient(exposure, output)? {
             descendants.unfollowed.role_ids.add(path);
@@ -234,6 +239,10 @@ impl Descendants {
                 let name = credential_name(hit, details).unwrap_or_default();
                 self.unfollowed.secret_ids.add(name);
             }
+        } else if let Some(id) = acme::created_key(hit, details) {
+            if self.has_capacity() {
+                self.binding_keys.add(id, hit.entry.time_ms);
+            }
         } else if let Some(principal_text) = issued_principal(details) {
             if let Ok(principal) = principal_text.parse()
                 && self.has_capacity()
@@ -254,7 +263,8 @@ impl Descendants {
     }
 
     fn has_capacity(&mut self) -> bool {
-        let has_capacity = self.principals.len() + self.secret_ids.len() < DESCENDANTS_MAX;
+        let has_capacity =
+            self.principals.len() + self.secret_ids.len() + self.binding_keys.count() < DESCENDANTS_MAX;
         self.is_truncated |= !has_capacity;
         has_capacity
     }

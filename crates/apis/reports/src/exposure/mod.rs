@@ -4,6 +4,7 @@
 //! up what became of each value that was read. All of that uses one snapshot.
 
 mod accounts;
+mod acme;
 mod certificates;
 mod comparison;
 mod credential_entries;
@@ -25,6 +26,7 @@ use crate::{ReportError, ReportJob, ReportOutput, log_scan::scan_log, read_scan:
 use comparison::FieldReader;
 use conclave_audit::PlainRecord;
 use conclave_audit_search::{AuditSearch, FoundEntry, LogSnapshot, Selector};
+use conclave_certificates::ChainCheck;
 use conclave_cluster::model::Action;
 use conclave_proto::{
     audit_search::{AuditCoverage, AuditSelection},
@@ -56,9 +58,18 @@ struct Exposure {
     period_ms: Range<u64>,
     /// Whether those filters can exclude the entries of backups.
     hides_backups: bool,
-    access: Option<Box<dyn ValueAccess>>,
+    options: ExposureOptions,
+}
+
+/// What a report assesses in addition to the log's own entries.
+#[derive(Default)]
+pub struct ExposureOptions {
+    /// Tells which secrets' fields it may compare.
+    pub access: Option<Box<dyn ValueAccess>>,
+    /// Tells which certificates have a revoked CA.
+    pub chains: Option<ChainCheck>,
     /// Whether the versions that the identity wrote get a status too.
-    assesses_writes: bool,
+    pub assesses_writes: bool,
 }
 
 /// How an entry belongs to a report. Several scans can find it, and only one counts it.
@@ -78,38 +89,15 @@ pub fn prepare_exposure<'a>(
     selection: AuditSelection,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
-    prepare_exposure_with(search, caller, selection, None, deadline)
+    prepare_exposure_with(search, caller, selection, ExposureOptions::default(), deadline)
 }
 
-/// Validates the filters and prepares the report. The caller must already be authorized. `access` tells which secrets'
-/// fields the report may compare.
+/// Validates the filters and prepares the report. The caller must already be authorized.
 pub fn prepare_exposure_with<'a>(
     search: &'a AuditSearch,
     caller: &'a Caller,
-    selection: AuditSelection,
-    access: Option<Box<dyn ValueAccess>>,
-    deadline: Instant,
-) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
-    prepare(search, caller, selection, access, false, deadline)
-}
-
-/// Like [`prepare_exposure_with`], for a report that also tells what became of each value that the identity wrote.
-pub fn prepare_exposure_with_writes<'a>(
-    search: &'a AuditSearch,
-    caller: &'a Caller,
-    selection: AuditSelection,
-    access: Option<Box<dyn ValueAccess>>,
-    deadline: Instant,
-) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
-    prepare(search, caller, selection, access, true, deadline)
-}
-
-fn prepare<'a>(
-    search: &'a AuditSearch,
-    caller: &'a Caller,
     mut selection: AuditSelection,
-    access: Option<Box<dyn ValueAccess>>,
-    assesses_writes: bool,
+    options: ExposureOptions,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
     Box::pin(async move {
@@ -137,8 +125,7 @@ fn prepare<'a>(
             history: search.resolve(&history, deadline).await?,
             activity,
             period_ms,
-            access,
-            assesses_writes,
+            options,
             hides_backups: selection != AuditSelection::default(),
             snapshot: search.snapshot(caller, deadline).await?,
         };
@@ -153,15 +140,16 @@ impl Exposure {
         let (snapshot, mounts) = (&self.snapshot, self.activity.mounts());
         let assessor = Assessor::new(
             snapshot,
-            FieldReader::new(snapshot, mounts, self.access.as_deref()),
+            FieldReader::new(snapshot, mounts, self.options.access.as_deref()),
         );
         let mut tally = Tally::new(
             snapshot,
             mounts,
             self.history.with_index_keys(None).with_actions(&[Action::Revoke]),
-            &descendants.wrapping_tokens,
+            &descendants,
+            self.options.chains.as_ref(),
             assessor,
-            self.assesses_writes,
+            self.options.assesses_writes,
         );
         let mut sso_entities = BTreeSet::new();
         let mut coverage = self.add_activity(&descendants, &mut tally, &mut sso_entities, output)?;

@@ -4,16 +4,18 @@ mod passwords;
 
 use super::{
     accounts::{self, AccountState},
-    certificates,
+    acme,
+    certificates::{self, CredentialState},
     credential_entries::{credential_name, issued_principal, spent_wrapping_token},
+    descendants::Descendants,
     keys,
     oidc_clients::{self, SecretChanges},
     rotation::Assessor,
-    wrapping::WrappingTokens,
 };
 use crate::{ReportError, ReportOutput, current_state::CurrentSecret, read_scan::request_times_ms};
 use conclave_audit::{CertificateDetails, PlainRecord, action_name, redact_tokens};
 use conclave_audit_search::{FoundEntry, LogSnapshot, MountDirectory, Selector};
+use conclave_certificates::ChainCheck;
 use conclave_cluster::model::{Action, LeaseId, SecretId, Version};
 use conclave_proto::{
     audit_search::AuditCoverage,
@@ -21,7 +23,11 @@ use conclave_proto::{
     reports::{CredentialStatus, ExposureKind, ExposureRow, StatusReason},
 };
 use conclave_service::{keys::key_of_secret, mounts::is_key_store};
-use conclave_types::{audit_details, name::FullName, shell::shell_word};
+use conclave_types::{
+    audit_details,
+    name::{FullName, StorePath},
+    shell::shell_word,
+};
 use std::{collections::BTreeMap, mem};
 
 /// The rows that are not written yet, and the totals of those that are.
@@ -30,7 +36,8 @@ pub(super) struct Tally<'a> {
     mounts: &'a MountDirectory,
     /// The successful revocations of all callers.
     revocations: Selector,
-    wrapping_tokens: &'a WrappingTokens,
+    descendants: &'a Descendants,
+    chains: Option<&'a ChainCheck>,
     assessor: Assessor<'a>,
     assesses_writes: bool,
     rows: BTreeMap<RowKey, Requests>,
@@ -50,7 +57,6 @@ struct Totals {
     credentials_to_revoke: u64,
     has_backup: bool,
     key_uses: u64,
-    acme_binding_keys: u64,
     certificates_to_revoke: u64,
 }
 
@@ -101,7 +107,8 @@ impl<'a> Tally<'a> {
         snapshot: &'a LogSnapshot,
         mounts: &'a MountDirectory,
         revocations: Selector,
-        wrapping_tokens: &'a WrappingTokens,
+        descendants: &'a Descendants,
+        chains: Option<&'a ChainCheck>,
         assessor: Assessor<'a>,
         assesses_writes: bool,
     ) -> Self {
@@ -109,7 +116,8 @@ impl<'a> Tally<'a> {
             snapshot,
             mounts,
             revocations,
-            wrapping_tokens,
+            descendants,
+            chains,
             assessor,
             assesses_writes,
             rows: BTreeMap::new(),
@@ -133,6 +141,14 @@ impl<'a> Tally<'a> {
         {
             return self.add_certificate(hit, details, certificate, output);
         }
+        if let Some((id, store)) = acme::created_key(hit, details).zip(details.store_path()) {
+            let state = self
+                .descendants
+                .binding_keys
+                .assess(self.snapshot, self.mounts, &store, id)?;
+            // Offboarding also needs the row of the operation, which follows.
+            self.add_mount_credential(hit, details, &store, state);
+        }
         if let Some(state) = accounts::assess(self.snapshot, hit, details)? {
             return self.add_account(hit, details, state, output);
         }
@@ -146,7 +162,7 @@ impl<'a> Tally<'a> {
         let receipt = details.detail.as_deref().and_then(ExportReceipt::from_detail);
         let receipt = receipt.filter(|_| entry.action == Action::AuditRead);
         let name = details.full_name().filter(|_| receipt.is_none());
-        let wrapping_tokens = self.wrapping_tokens;
+        let wrapping_tokens = &self.descendants.wrapping_tokens;
         let spent_token = spent_wrapping_token(hit, details);
         let wrapped_credential = spent_token.and_then(|accessor| wrapping_tokens.credential_in(accessor));
         let (credential, lease) = match wrapped_credential {
@@ -205,19 +221,29 @@ impl<'a> Tally<'a> {
         let Some(store) = details.store_path().filter(|_| !certificate.is_continuation) else {
             return Ok(());
         };
-        let state = certificates::assess(self.snapshot, self.mounts, &store, certificate)?;
+        let state = certificates::assess(self.snapshot, self.mounts, self.chains, &store, certificate)?;
+        self.add_mount_credential(hit, details, &store, state);
+        self.bound_rows(output)
+    }
+
+    fn add_mount_credential(
+        &mut self,
+        hit: &FoundEntry,
+        details: &PlainRecord,
+        store: &StorePath,
+        state: CredentialState,
+    ) {
         let key = RowKey {
             kind: ExposureKind::Credential,
-            path: Some(self.mounts.mount_path(&store)),
+            path: Some(self.mounts.mount_path(store)),
             version: None,
-            action: Action::Use,
+            action: hit.entry.action,
             secret: None,
             subject: Some(state.description.clone()),
         };
         let requests = self.rows.entry(key).or_insert_with(|| Requests::new(None));
         requests.add(hit, details, Some(&state.description), state.is_valid);
         requests.explanation = state.explanation;
-        self.bound_rows(output)
     }
 
     /// Counts a database or AWS credential.
@@ -519,14 +545,6 @@ impl Totals {
         self.credentials_to_revoke += u64::from(must_revoke);
         self.certificates_to_revoke += u64::from(must_revoke && is_use);
         self.key_uses += u64::from(is_use && row.kind != ExposureKind::Credential);
-        let detail = row
-            .detail
-            .as_deref()
-            .filter(|_| row.kind == ExposureKind::Operation);
-        self.acme_binding_keys +=
-            u64::from(detail.is_some_and(|detail| {
-                detail.starts_with("ACME binding key ") && detail.ends_with(" created")
-            }));
         self.has_backup |= row.kind == ExposureKind::Backup;
     }
 
@@ -565,14 +583,6 @@ impl Totals {
         ];
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);
         notices.extend(counts.map(|(count, text)| format!("{text}: {count}.")));
-        if self.acme_binding_keys > 0 {
-            notices.push(format!(
-                "ACME binding keys that it created: {}. They and their accounts can still obtain certificates, unless they \
-                 are revoked. `conclave user offboard` offers that for a person. Otherwise delete each unused key at \
-                 MOUNT/eab/ID, and write status=revoked to each account in MOUNT/acme/mgmt/account/keyid that has such an eab_id.",
-                self.acme_binding_keys
-            ));
-        }
         if self.key_uses > 0 {
             let notice = "It used keys without receiving them, which calls for no rotation. It may still have what it decrypted, \
                           and what it signed stays valid. For a use, TIMES is a count of calls, of which a batch is one.";

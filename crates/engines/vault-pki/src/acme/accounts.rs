@@ -64,6 +64,7 @@ pub(super) async fn create(request: &Request<'_>) -> Result<ApiResponse, AcmeErr
     directory.limit_unless_bound(binding.is_some())?;
 
     let (id, lifetime_ms) = (new_id(), binding.is_none().then_some(UNUSED_LIFETIME_MS));
+    // The exposure report recognizes the first sentence.
     batch.audit(match &binding {
         Some(binding) => format!("ACME account {id} created with the binding key {}", binding.id),
         None => format!("ACME account {id} created without a binding"),

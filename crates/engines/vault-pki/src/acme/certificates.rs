@@ -17,7 +17,7 @@ use conclave_acme::{
     RenewalWindow, messages, metric_definitions::count_certificate,
 };
 use conclave_api::ApiResponse;
-use conclave_certificates::{Batch, CertificateKind, Revocation, StoredCertificate};
+use conclave_certificates::{Batch, CertificateKind, ChainCheck, Revocation, StoredCertificate};
 use conclave_key_algorithms::SlowPool;
 use conclave_service::operations::Caller;
 use conclave_x509::{AltNames, Certificate, CertificateRequest, SerialNumber, to_pem};
@@ -256,9 +256,14 @@ pub(super) async fn renewal_information(
         return Err(not_found().into());
     }
     let summary = &stored.certificate;
-    let issuer = directory.issuer.authority.find_issuer(&summary.issuer);
+    let (chains, mount) = (
+        ChainCheck::new(&directory.call.app).await?,
+        directory.call.address.mounted.store(),
+    );
+    // The client serves its issuer's certificate, so it must renew even if that CA has another one.
     let is_revoked = snapshot.revocation(&summary.list, &summary.serial)?.is_some()
-        || issuer.is_some_and(|issuer| issuer.revoked_ms.is_some());
+        || chains.issuer(&mount, &summary.issuer)?.is_some()
+        || chains.ca(&mount, &summary.list)?.is_some();
     let window = RenewalWindow::new(
         summary.not_before_ms,
         summary.not_after_ms,

@@ -2,6 +2,7 @@
 
 use conclave_acme::{AccountKey, BindingKey, Order};
 use conclave_certificates::{ItemContent, ItemKey};
+use conclave_cluster::model::NameHmac;
 use conclave_proto::identity::AuditIdentity;
 use serde::{Deserialize, Serialize};
 
@@ -59,15 +60,15 @@ pub(super) struct StoredOrder(pub(super) Order);
 pub(super) struct SpentNonce {}
 
 impl ItemContent for Account {
-    const KIND: u8 = 32;
+    const KIND: u8 = NameHmac::ACME_ACCOUNT_KIND;
 }
 
 impl ItemContent for KeyOwner {
-    const KIND: u8 = 33;
+    const KIND: u8 = NameHmac::ACME_KEY_INDEX_KIND;
 }
 
 impl ItemContent for UnusedBinding {
-    const KIND: u8 = 34;
+    const KIND: u8 = NameHmac::ACME_BINDING_KIND;
     const SURVIVES_RESTORE: bool = false;
 }
 

@@ -1,9 +1,9 @@
 //! Reads and lists stored certificates.
 
 use super::audit_lookup;
-use crate::{errors::key_error, scope::Scope};
+use crate::{authority::Authority, errors::key_error, scope::Scope};
 use conclave_api::ApiResponse;
-use conclave_certificates::InventoryQuery;
+use conclave_certificates::{ChainCheck, InventoryQuery};
 use conclave_cluster::model::Action;
 use conclave_vault::{
     call::{Call, PublicCall},
@@ -21,11 +21,17 @@ use conclave_x509::{Certificate, SerialNumber, colon_hex, to_pem};
 use hyper::StatusCode;
 use serde_json::json;
 
-const INVENTORY_FIELDS: [Field; 9] = [
+const INVENTORY_FIELDS: [Field; 10] = [
     field(
         "name",
         Kind::Text,
         "One of the certificate's names. `*` matches anything.",
+    )
+    .in_query(),
+    field(
+        "issuer_ref",
+        Kind::Text,
+        "The name or ID of the issuer whose key signed it.",
     )
     .in_query(),
     field("role", Kind::Text, "The role that issued it.").in_query(),
@@ -114,13 +120,17 @@ async fn read(call: PublicCall, serial: PathParameter) -> Result<ApiResponse, Va
     let certificate = Certificate::from_der(&stored.encoded).map_err(key_error)?;
     let revocation = snapshot.revocation(&stored.certificate.list, &serial)?;
     let revoked_ms = revocation.map(|revocation| revocation.revoked_ms);
-    let data = json!({
+    let mut data = json!({
         "certificate": certificate.to_pem(),
         "authority_key_id": colon_hex(certificate.authority_key_id.as_deref().unwrap_or_default()),
         "issuer_id": stored.certificate.issuer,
         "revocation_time": revoked_ms.unwrap_or_default() / 1_000,
         "revocation_time_rfc3339": format_time_or_empty(revoked_ms),
     });
+    let chains = ChainCheck::new(&call.app).await?;
+    if let Some(revocation) = chains.ca(&call.address.mounted.store(), &stored.certificate.list)? {
+        data["issuer_revocation_time"] = json!(revocation.revoked_ms / 1_000);
+    }
     Ok(envelope::ok(&call.caller, &data))
 }
 
@@ -171,10 +181,21 @@ async fn list_revoked(call: Call) -> Result<ApiResponse, VaultError> {
 }
 
 async fn inventory(call: Call) -> Result<ApiResponse, VaultError> {
-    let query = InventoryQuery::parse(&|name| query::parameter(call.query(), name))?;
-    let page = Scope::of(&call)
-        .certificates()
-        .inventory(&call.caller, query)
-        .await?;
-    Ok(envelope::ok(&call.caller, &page))
+    let mut query = InventoryQuery::parse(&|name| query::parameter(call.query(), name))?;
+    let scope = Scope::of(&call);
+    let authority = Authority::current(scope).await?;
+    let reference = query::parameter(call.query(), "issuer_ref").filter(|reference| !reference.is_empty());
+    let issuer = reference
+        .map(|reference| authority.issuer(&reference))
+        .transpose()?;
+    query.issuer = issuer.as_ref().map(|issuer| issuer.list_name());
+    query.revoked_issuers = ChainCheck::new(scope.app)
+        .await?
+        .revoked_lists(&scope.mount.store())?;
+    let page = scope.certificates().inventory(&call.caller, query).await?;
+    let mut data = json!(page);
+    if let Some(issuer) = issuer {
+        data["issuer_id"] = json!(issuer.id);
+    }
+    Ok(envelope::ok(&call.caller, &data))
 }

@@ -5,12 +5,12 @@ use super::{
     lists,
 };
 use crate::{
-    authority::{Authority, Issuer, Usage},
+    authority::{Authority, Issuer, NotAfterBehavior, Usage},
     errors::key_error,
     fields::{issuer_in_path, text},
     management::{issuer_view, mark_revoked},
     scope::Scope,
-    signing::{store_certificate, summary},
+    signing::{seconds_to_ms, store_certificate, summary},
 };
 use conclave_api::ApiResponse;
 use conclave_certificates::{Batch, Certificate as CertificateSummary, Revocation, Snapshot};
@@ -33,7 +33,7 @@ use zeroize::Zeroizing;
 const SERIAL_NUMBER: Field = field(
     "serial_number",
     Kind::Text,
-    "The serial number of a stored certificate, in hexadecimal.",
+    "The certificate's serial number, in hexadecimal.",
 );
 const CERTIFICATE: Field = field(
     "certificate",
@@ -41,6 +41,11 @@ const CERTIFICATE: Field = field(
     "Instead, a certificate that an issuer of this mount signed. It need not be stored.",
 )
 .format("pem");
+const ISSUER_REF: Field = field(
+    "issuer_ref",
+    Kind::Text,
+    "With `serial_number`: the name or ID of the certificate's issuer. The certificate then need not be stored.",
+);
 const PRIVATE_KEY: Field = field(
     "private_key",
     Kind::Text,
@@ -49,7 +54,7 @@ const PRIVATE_KEY: Field = field(
 .format("pem")
 .secret()
 .required();
-const FIELDS: [Field; 2] = [SERIAL_NUMBER, CERTIFICATE];
+const FIELDS: [Field; 3] = [SERIAL_NUMBER, CERTIFICATE, ISSUER_REF];
 const FIELDS_WITH_KEY: [Field; 3] = [SERIAL_NUMBER, CERTIFICATE, PRIVATE_KEY];
 
 /// A certificate that the mount has stored, or that one of its issuers signed.
@@ -79,18 +84,19 @@ impl KnownCertificate {
     ) -> Result<Self, VaultError> {
         let certificate = Certificate::from_pem(pem).map_err(key_error)?;
         let serial = certificate.serial_number.to_string();
-        match Self::stored(snapshot, &serial)? {
+        let stored = match Self::stored(snapshot, &serial)? {
             Some(stored) if stored.certificate == certificate => return Ok(stored),
-            Some(_) => {
-                return Err(invalid(format!(
-                    "a different certificate with serial {serial} is stored in this mount"
-                )));
-            }
-            None => {}
-        }
+            other => other,
+        };
         let issuer = issuer_of(authority, &certificate).await?.ok_or_else(|| {
             invalid("unable to verify the certificate's signature with any issuer in this mount; import its issuer first")
         })?;
+        // Two imported CAs can have used one serial number. Only the first certificate is stored, but both can be revoked.
+        if stored.is_some_and(|stored| stored.summary.list == issuer.list_name()) {
+            return Err(invalid(format!(
+                "a different certificate with serial {serial} is stored in this mount"
+            )));
+        }
         Ok(Self {
             summary: summary(&certificate, &issuer.id, issuer.list_name(), None),
             certificate,
@@ -134,7 +140,71 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 async fn revoke(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    revoke_requested(&call, &fields, None, fields.warnings(&FIELDS)).await
+    match text(&fields, &ISSUER_REF)?.as_str() {
+        "" => revoke_requested(&call, &fields, None, fields.warnings(&FIELDS)).await,
+        reference => revoke_at_issuer(&call, &fields, reference).await,
+    }
+}
+
+/// Revokes a serial number of one issuer, whether or not its certificate is stored.
+async fn revoke_at_issuer(call: &Call, fields: &Fields, reference: &str) -> Result<ApiResponse, VaultError> {
+    let (serial, scope) = (text(fields, &SERIAL_NUMBER)?, Scope::of(call));
+    if serial.is_empty() || !text(fields, &CERTIFICATE)?.is_empty() {
+        return Err(VaultError::field(
+            ISSUER_REF.name,
+            "it needs serial_number, and no certificate",
+        ));
+    }
+    let serial_number = SerialNumber::parse(&serial).map_err(key_error)?;
+    let (authority, store) = (Authority::current(scope).await?, scope.certificates());
+    let (issuer, snapshot) = (authority.issuer(reference)?, store.snapshot().await?);
+    if issuer.key().is_none() {
+        return Err(invalid(format!(
+            "this mount does not have the key of issuer {}, so it cannot revoke its certificates",
+            issuer.label()
+        )));
+    }
+    let (serial, list, mut warnings) = (
+        serial_number.to_string(),
+        issuer.list_name(),
+        fields.warnings(&FIELDS),
+    );
+    match snapshot.certificate(&serial)?.map(|stored| stored.certificate) {
+        Some(stored) if stored.list == list => return revoke_requested(call, fields, None, warnings).await,
+        // A role's serial numbers are random, so no second issuer has used this one.
+        Some(stored) if stored.role.is_some() => {
+            return Err(invalid(format!(
+                "the certificate with serial {serial} is from issuer {}, not {}",
+                stored.issuer,
+                issuer.label()
+            )));
+        }
+        _ => warnings.push(format!(
+            "no certificate of issuer {} with serial {serial} is stored, so check that both are right",
+            issuer.label()
+        )),
+    }
+    check_is_no_issuer(&authority, serial_number, &list)?;
+    warnings.extend(publication_warning(scope, &snapshot, &authority, &list).await?);
+    let revocation = Revocation {
+        serial,
+        list,
+        issuer: issuer.id.clone(),
+        not_after_ms: last_expiry_ms(&issuer),
+        revoked_ms: 0,
+        reason: 0,
+    };
+    let revoked = store.revoke(scope.caller, revocation, Batch::default()).await?;
+    Ok(revoked_response(call, &revoked.revocation, &warnings))
+}
+
+/// Until when any certificate of an issuer can be valid. A revocation whose certificate is unknown stays for that long.
+pub(super) fn last_expiry_ms(issuer: &Issuer) -> u64 {
+    let expiries_ms = lists::equivalents(issuer).map(|issuer| match issuer.not_after_behavior {
+        NotAfterBehavior::Permit => u64::MAX,
+        _ => seconds_to_ms(issuer.certificate.not_after),
+    });
+    expiries_ms.max().unwrap_or(u64::MAX)
 }
 
 async fn revoke_with_key(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -169,7 +239,7 @@ async fn revoke_requested(
                 find_revocation(&snapshot, &authority, &serial)?.filter(|_| private_key.is_none());
             let revocation = revocation.ok_or_else(|| {
                 invalid(format!(
-                    "certificate with serial {serial} not found. If it was not stored, pass the certificate instead."
+                    "certificate with serial {serial} not found. If it was not stored, pass the certificate instead, or name its issuer in issuer_ref (--issuer)."
                 ))
             })?;
             return Ok(revoked_response(call, &revocation, &warnings));
@@ -181,7 +251,7 @@ async fn revoke_requested(
     if let Some(private_key) = private_key {
         check_possession(&known.certificate, private_key).await?;
     }
-    check_is_no_issuer(&authority, &known.certificate)?;
+    check_is_no_issuer(&authority, known.certificate.serial_number, &known.summary.list)?;
     let CertificateSummary { serial, list, .. } = &known.summary;
     if known.summary.not_after_ms < snapshot.now_ms() && snapshot.revocation(list, serial)?.is_none() {
         warnings.push(format!(
@@ -239,10 +309,15 @@ async fn check_possession(
 }
 
 /// An issuer must also stop issuing, which its own route ensures and policies authorize separately.
-fn check_is_no_issuer(authority: &Authority, certificate: &Certificate) -> Result<(), VaultError> {
+fn check_is_no_issuer(
+    authority: &Authority,
+    serial_number: SerialNumber,
+    list: &str,
+) -> Result<(), VaultError> {
     let is_same = |issuer: &Issuer| {
-        issuer.certificate.serial_number == certificate.serial_number
-            && issuer.certificate.issuer == certificate.issuer
+        issuer.certificate.serial_number == serial_number
+            && lists::issuer_of(authority, &issuer.certificate)
+                .is_some_and(|parent| parent.list_name() == list)
     };
     match authority.issuers().find(is_same) {
         Some(issuer) => Err(invalid(format!(

@@ -1,6 +1,6 @@
 //! Removes the leases that do not survive a restore or a recovery. Leases with limited uses never survive,
-//! because it is unknown how many uses were spent after the restored state. Of the others, engine records
-//! always do (rule 18), and the caller selects among the rest.
+//! because it is unknown how many uses were spent after the restored state. The caller selects among the
+//! others.
 
 use crate::{
     model::{LeaseId, LeaseRecord, LeaseState},
@@ -82,9 +82,7 @@ fn keep_or_remove(
 }
 
 fn qualifies(record: &LeaseRecord, selects: &dyn Fn(&LeaseRecord) -> bool) -> bool {
-    record.state == LeaseState::Living
-        && record.uses_left.is_none()
-        && (record.store.holds_engine_records() || selects(record))
+    record.state == LeaseState::Living && record.uses_left.is_none() && selects(record)
 }
 
 /// Whether a child of a released lease survives. It needs its parent's row to be recognised as an orphan.

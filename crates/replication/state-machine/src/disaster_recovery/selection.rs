@@ -3,19 +3,31 @@
 
 use crate::{
     apply,
-    model::{LeaseId, LeaseRecord},
+    model::{LeaseId, LeaseRecord, NameHmac},
     state::{Direction, KeyRange, Rows, StateView, Table, all_ancestors},
 };
 use std::{io, ops::ControlFlow};
 
 /// Selects the leases that survive. Whatever it selects, a lease with limited uses is revoked, and so is
-/// every descendant of a revoked lease. Other engine records survive, whether or not it selects them.
+/// every descendant of a revoked lease.
 pub struct LeaseSelection(pub(super) Box<dyn Fn(&LeaseRecord) -> bool>);
 
 impl LeaseSelection {
-    /// Selects the leases that `selects` accepts.
+    /// Selects the leases that `selects` accepts, and all engine records (rule 18).
     pub fn new(selects: impl Fn(&LeaseRecord) -> bool + 'static) -> Self {
-        Self(Box::new(selects))
+        Self(Box::new(move |lease| {
+            lease.store.holds_engine_records() || selects(lease)
+        }))
+    }
+
+    /// Leaves out ACME accounts, which are credentials although they are engine records.
+    #[must_use]
+    pub fn without_acme_accounts(self) -> Self {
+        let kinds = [NameHmac::ACME_ACCOUNT_KIND, NameHmac::ACME_KEY_INDEX_KIND];
+        Self(Box::new(move |lease| {
+            let is_account = lease.store.holds_engine_records() && kinds.contains(&lease.store.0[15]);
+            !is_account && (self.0)(lease)
+        }))
     }
 
     /// Selects the leases that never expire.

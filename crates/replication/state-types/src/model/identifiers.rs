@@ -59,9 +59,15 @@ impl NameHmac {
 
     /// How the stores of engine records start. No other store does, because those are keyed digests.
     pub const ENGINE_RECORDS_PREFIX: [u8; 6] = *b"engine";
+    /// The last byte of the store of a mount's ACME accounts.
+    pub const ACME_ACCOUNT_KIND: u8 = 32;
+    /// The same for the index of those accounts by key.
+    pub const ACME_KEY_INDEX_KIND: u8 = 33;
+    /// The same for unused ACME binding keys.
+    pub const ACME_BINDING_KIND: u8 = 34;
 
-    /// Whether this lease store holds the records of a secrets engine, such as certificates and revocations. They are not
-    /// credentials, and every restore and recovery keeps them (rule 18).
+    /// Whether this lease store holds the records of a secrets engine, such as certificates and revocations. Restores and
+    /// recoveries keep them (rule 18).
     pub fn holds_engine_records(self) -> bool {
         self.0.starts_with(&Self::ENGINE_RECORDS_PREFIX)
     }

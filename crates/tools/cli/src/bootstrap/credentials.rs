@@ -26,8 +26,8 @@ const PAUSE_RECORD_ID: [u8; 8] = *b"ext/paus";
 /// The options that both commands have.
 #[derive(Args, Debug)]
 pub(crate) struct CredentialOptions {
-    /// Revoke all tokens, secret-ids and API keys, including root tokens and others without an expiry. Needs the seal
-    /// key: one in the configuration, or --unseal-keys.
+    /// Revoke all tokens, secret-ids, API keys and ACME accounts, including root tokens and others without an expiry. Needs
+    /// the seal key: one in the configuration, or --unseal-keys.
     #[arg(long)]
     revoke_credentials: bool,
     /// If there are unseal keys: a file or pipe with enough unseal keys, one per line. They are verified, and credentials are
@@ -93,10 +93,13 @@ impl CredentialRetention {
             )));
         }
         let kinds = Rc::new(LeaseKinds::read(view, seal.keyring())?);
-        let selection = LeaseSelection::new({
+        let mut selection = LeaseSelection::new({
             let kinds = Rc::clone(&kinds);
             move |lease| self.retains(kinds.classify(lease), lease)
         });
+        if self == Self::None {
+            selection = selection.without_acme_accounts();
+        }
         let mut counts = CredentialCounts {
             is_paused: view.lease(LeaseId::unaudited(PAUSE_RECORD_ID), 0)?.is_some(),
             ..CredentialCounts::default()
@@ -108,6 +111,7 @@ impl CredentialRetention {
                     counts.engine_records += u64::from(is_kept);
                     return Ok(());
                 }
+                (LeaseKind::AcmeAccount, _) => LeaseKind::AcmeAccount,
                 // Without the keyring, only the ID shows that such a lease is not a credential.
                 _ if id.is_unaudited() => return Ok(()),
                 (LeaseKind::ApiKey, Some(keyring)) => kind_of_api_key(view, keyring, id)?,

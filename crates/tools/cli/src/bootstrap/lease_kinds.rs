@@ -69,6 +69,7 @@ pub(super) enum LeaseKind {
     ApiKey,
     OauthToken,
     EphemeralDevice,
+    AcmeAccount,
     /// The lease of a database or AWS credential. The duty to remove its account is internal, and always kept.
     DynamicCredential,
     /// In no known store. It is treated as a credential.
@@ -99,6 +100,7 @@ impl LeaseKind {
             Self::ApiKey => ("api_key", "other API keys"),
             Self::OauthToken => ("oauth_token", "OAuth access tokens"),
             Self::EphemeralDevice => ("ephemeral_device", "ephemeral devices"),
+            Self::AcmeAccount => ("acme_account", "ACME accounts"),
             Self::DynamicCredential => ("dynamic_credential", "database and AWS credentials"),
             Self::Unidentified => ("unidentified", "unidentified leases"),
             Self::WithoutExpiry => (
@@ -146,6 +148,7 @@ impl LeaseKinds {
         if lease.store.holds_engine_records() {
             return match lease.store.0[15] {
                 EXTERNAL_EFFECT_KIND => LeaseKind::Internal,
+                model::NameHmac::ACME_ACCOUNT_KIND => LeaseKind::AcmeAccount,
                 _ => LeaseKind::EngineRecord,
             };
         }
