@@ -1,5 +1,6 @@
 //! `conclave ssh issuer`: the steps of a rotation.
 
+use crate::import::Import;
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_cli_connection::vault::{VaultRequest, path_segment};
 use conclave_cli_io::{
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// List, create, select and destroy the mount's CA keys
+/// List, create, import, select and destroy the mount's CA keys
 ///
 /// To rotate the CA without an outage: create an issuer, let every host run `conclave ssh ca-keys`, use the issuer, and destroy the
 /// old one when its certificates have expired.
@@ -47,6 +48,7 @@ enum Action {
         #[command(flatten)]
         mount: MountArgs,
     },
+    Import(Import),
     /// Make an issuer the default, which signs for roles that name no other
     ///
     /// A host that does not trust it yet rejects its certificates. A token needs `update` on config/issuers.
@@ -58,8 +60,8 @@ enum Action {
     },
     /// Destroy an issuer and its key permanently
     ///
-    /// A host rejects its certificates once it has run `conclave ssh ca-keys`. A token needs `read` and `delete` on
-    /// issuer/ISSUER.
+    /// Its key goes on the KRL, so a host rejects its certificates once it has run `conclave ssh krl` or `ca-keys`. A token
+    /// needs `read` and `delete` on issuer/ISSUER.
     #[command(alias = "delete")]
     Destroy {
         /// Its name or ID
@@ -104,6 +106,8 @@ pub(crate) struct Issuer {
     pub(crate) fingerprint: String,
     pub(crate) is_default: bool,
     creation_time: String,
+    #[serde(default)]
+    pub(crate) revoked: bool,
 }
 
 impl Issuers {
@@ -126,6 +130,7 @@ impl Issuers {
                     .run_named(ISSUER, name, format, work)
                     .await
             }
+            Action::Import(command) => command.run(format).await,
             Action::Use { issuer, mount } => {
                 let work = async |mount: &Mount<'_>, name: &str| select(mount, name, format).await;
                 mount
@@ -179,7 +184,12 @@ async fn print_list(mount: &Mount<'_>, format: Format) -> Result<(), CliError> {
         };
         let default = if issuer.is_default { "yes" } else { "no" };
         let day = issuer.creation_time.split('T').next().unwrap_or_default();
-        [name.as_str(), default, day, issuer.fingerprint.as_str()].map(str::to_owned)
+        let fingerprint = format!(
+            "{}{}",
+            issuer.fingerprint,
+            if issuer.revoked { " (revoked)" } else { "" }
+        );
+        [name.as_str(), default, day, fingerprint.as_str()].map(str::to_owned)
     };
     let rows: Vec<[String; 4]> = issuers.iter().map(row).collect();
     format.print(&issuers, || {
@@ -228,7 +238,7 @@ async fn destroy(
         ""
     };
     confirmation.require(&format!(
-        "Destroy the issuer {reference} and its key, permanently?{note}"
+        "Destroy the issuer {reference} and its key, permanently? Hosts then reject its certificates.{note}"
     ))?;
     mount.session.send(VaultRequest::delete(&path)).await?;
     format.print(&issuer, || format!("The issuer {reference} is destroyed."))

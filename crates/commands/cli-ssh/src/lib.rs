@@ -6,6 +6,7 @@
 //! | `sign` | `sign` |
 //! | `hosts` | `ca-keys` and `krl`, which need no token |
 //! | `issuers` | `issuer` |
+//! | `import` | `issuer import` |
 //! | `revoke` | `revoke` |
 //! | `files` | reads key files, and replaces the files that OpenSSH reads |
 //!
@@ -17,6 +18,7 @@
 
 mod files;
 mod hosts;
+mod import;
 mod issuers;
 mod revoke;
 mod setup;

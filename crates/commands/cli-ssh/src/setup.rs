@@ -77,7 +77,10 @@ impl Setup {
                     let request = self.key_type.request(&mount.route("config/ca"));
                     let issuer: Issuer = mount.session.send(request).await?.data()?;
                     steps.push(format!("The CA {} is created.", issuer.fingerprint));
-                } else if !existing_issuers.iter().any(|issuer| issuer.is_default) {
+                } else if !existing_issuers
+                    .iter()
+                    .any(|issuer| issuer.is_default && !issuer.revoked)
+                {
                     return Err(CliError::Invalid(format!(
                         "{mount} has issuers but no default; select one with `{}`",
                         mount.command("issuer use ISSUER")

@@ -1,5 +1,6 @@
 //! The route that lists the issued certificates.
 
+use crate::issuers::Issuers;
 use conclave_api::ApiResponse;
 use conclave_certificates::{CertificateStore, InventoryQuery};
 use conclave_cluster::model::Action::List;
@@ -11,8 +12,11 @@ use conclave_vault::{
     query,
     routes::RouteSpec,
 };
+use serde_json::json;
 
-const PARAMETERS: [Field; 9] = [
+const ISSUER: Field = field("issuer_ref", Kind::Text, "The issuer that signed it.");
+const PARAMETERS: [Field; 10] = [
+    ISSUER,
     field(
         "name",
         Kind::Text,
@@ -56,10 +60,19 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
 }
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
-    let query = InventoryQuery::parse(&|name| query::parameter(call.query(), name))?;
+    let mut query = InventoryQuery::parse(&|name| query::parameter(call.query(), name))?;
+    let issuers = Issuers::current(&call).await?;
+    let issuer_id = match query::parameter(call.query(), ISSUER.name).as_deref() {
+        None | Some("") => None,
+        Some(id) if issuers.revoked.contains_key(id) => Some(id.to_owned()),
+        Some(reference) => Some(issuers.require(reference)?.id.clone()),
+    };
+    query.issuer.clone_from(&issuer_id);
+    query.revoked_issuers.extend(issuers.revoked.clone());
     let store = CertificateStore::new(&call.app, &call.address.mounted);
-    Ok(envelope::ok(
-        &call.caller,
-        &store.inventory(&call.caller, query).await?,
-    ))
+    let mut page = json!(store.inventory(&call.caller, query).await?);
+    if let Some(id) = issuer_id {
+        page["issuer_id"] = json!(id);
+    }
+    Ok(envelope::ok(&call.caller, &page))
 }

@@ -9,12 +9,12 @@ use crate::{
     },
     issuers::{Issuer, Issuers, KeyChoice, find_key},
     responses::{field_error, key_error},
-    revocation::LIST_NAME,
+    revocation::{LIST_NAME, is_key_id_revoked, is_key_revoked},
     roles::{self, REQUEST_FIELDS, Requester, Role, Terms},
 };
 use conclave_api::ApiResponse;
 use conclave_certificates::{
-    Batch, Certificate, CertificateKind, CertificateStore, DEFAULT_RETENTION_MS, NewCertificate,
+    Batch, Certificate, CertificateKind, CertificateStore, DEFAULT_RETENTION_MS, NewCertificate, Snapshot,
 };
 use conclave_cluster::{command::Precondition, model::Action};
 use conclave_key_algorithms::{KeyMaterial, SlowPool};
@@ -174,7 +174,7 @@ impl Decision {
         let terms = Terms::decide(&role, fields, shape, &requester, mount_ttls)?;
 
         let (issuers, issuers_unchanged) = Issuers::load(app, mount).await?;
-        let issuer = issuers.require(&role.issuer_ref)?.clone();
+        let issuer = issuers.require_usable(&role.issuer_ref)?.clone();
         let key = find_key(call, &issuer.id).await?;
         let key = key.ok_or_else(|| {
             invalid("the issuer's key was deleted; import it again, or select another issuer")
@@ -212,6 +212,7 @@ impl Decision {
         };
         let certificate = describe(&template, role_name, &self.issuer);
         let store = CertificateStore::new(&call.app, &call.address.mounted);
+        check_not_revoked(&store.snapshot().await?, &template, &self.issuer)?;
         let stored_key =
             store.key_for_certificate(&call.caller, &self.key, &self.preconditions, &certificate, true);
         let material = KeyMaterial::decode(stored_key.await?.material.as_bytes()).map_err(key_error)?;
@@ -240,6 +241,17 @@ impl Decision {
             warnings: terms.warnings,
         })
     }
+}
+
+/// Rejects a certificate that hosts would reject.
+fn check_not_revoked(snapshot: &Snapshot, template: &Template, issuer: &Issuer) -> Result<(), VaultError> {
+    if is_key_revoked(snapshot, template.public_key.blob())? {
+        return Err(invalid("the public key is revoked; generate a new key"));
+    }
+    if is_key_id_revoked(snapshot, &issuer.id, template.key_id.as_bytes())? {
+        return Err(invalid(format!("the key ID {:?} is revoked", template.key_id)));
+    }
+    Ok(())
 }
 
 /// A certificate as the audit log and the inventory have it.

@@ -18,17 +18,36 @@ const HEX_DIGITS_MAX: usize = 16;
 pub(crate) struct Serial(pub(super) NonZeroU64);
 
 impl Serial {
+    pub(crate) const RANDOM_MIN: NonZeroU64 = NonZeroU64::new(1 << 62).expect("it is not 0");
+
     /// A number that is so large that its decimal form cannot be mistaken for a hexadecimal one.
     pub(crate) fn random() -> Self {
-        const LOWEST: NonZeroU64 = NonZeroU64::new(1 << 62).expect("it is not 0");
-        Self(LOWEST | u64::from_be_bytes(random_bytes()))
+        Self(Self::RANDOM_MIN | u64::from_be_bytes(random_bytes()))
     }
 
-    /// Parses hexadecimal, as Vault returns it, or more than 16 decimal digits, as sshd logs them.
+    /// Parses hexadecimal, as Vault returns it or after `0x`, or more than 16 decimal digits, as sshd logs them.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let digits = text.trim();
-        let radix = if digits.len() > HEX_DIGITS_MAX { 10 } else { 16 };
+        let text = text.trim();
+        let (digits, radix) = match text.strip_prefix("0x") {
+            None if text.len() > HEX_DIGITS_MAX => (text, 10),
+            digits => (digits.unwrap_or(text), 16),
+        };
         NonZeroU64::new(u64::from_str_radix(digits, radix).ok()?).map(Self)
+    }
+
+    /// The number that the text is in sshd's log, if [`Self::parse`] reads it as a different one.
+    pub(crate) fn decimal_alternative(text: &str) -> Option<Self> {
+        let decimal = Self(text.trim().parse().ok()?);
+        (Self::parse(text) != Some(decimal)).then_some(decimal)
+    }
+
+    /// Whether it looks counted instead of random, so that other CAs have probably used it too.
+    pub(crate) fn is_sequential(self) -> bool {
+        u32::try_from(self.get()).is_ok()
+    }
+
+    pub(crate) fn get(self) -> u64 {
+        self.0.get()
     }
 }
 
@@ -101,7 +120,10 @@ fn encode_options(options: &Options) -> Vec<u8> {
 
 /// What revocation needs of a certificate that a caller presents. `issuer_key` has signed it.
 pub(crate) struct PresentedCertificate {
-    pub(crate) serial: Serial,
+    /// `None` for 0, which is the default of `ssh-keygen`.
+    pub(crate) serial: Option<Serial>,
+    pub(crate) key_blob: Vec<u8>,
+    pub(crate) key_id: Vec<u8>,
     pub(crate) valid_before_s: u64,
     pub(crate) issuer_key: SshPublicKey,
 }
@@ -110,36 +132,37 @@ impl PresentedCertificate {
     /// Parses the text of a `-cert.pub` file, and verifies its signature.
     pub(crate) fn parse(text: &str) -> Result<Self> {
         let blob = decode_line(text, "certificate")?;
-        Self::read(&blob).unwrap_or_else(|| Err(invalid("it is not a certificate in OpenSSH's format")))
+        let (certificate, rest) =
+            Self::read(&blob).ok_or_else(|| invalid("it is not a certificate in OpenSSH's format"))?;
+        let (message, bytes) = (&blob[..blob.len() - rest.len()], Reader::new(rest).string());
+        let verified = bytes.and_then(|bytes| signature::verify(&certificate.issuer_key, message, bytes));
+        verified
+            .map(|()| certificate)
+            .ok_or_else(|| invalid("its signature is not valid"))
     }
 
-    /// `None`: it is malformed.
-    fn read(blob: &[u8]) -> Option<Result<Self>> {
+    /// Reads a certificate up to its signature, and returns that unverified. `None`: it is malformed.
+    pub(crate) fn read(blob: &[u8]) -> Option<(Self, &[u8])> {
         let mut reader = Reader::new(blob);
         let (name, mut algorithms) = (reader.text()?, KeyAlgorithm::ALL.into_iter());
         let algorithm = algorithms.find(|algorithm| algorithm.certificate_name() == name)?;
-        // The nonce and the key.
-        reader.skip_strings(1 + algorithm.field_count())?;
+        let (_nonce, mut key_blob) = (reader.string()?, Vec::new());
+        key_blob.put_string(algorithm.name());
+        for _ in 0..algorithm.field_count() {
+            key_blob.put_string(reader.string()?);
+        }
         let (serial, _certificate_type) = (reader.u64()?, reader.u32()?);
-        // The key ID and the principals.
-        reader.skip_strings(2)?;
+        let (key_id, _principals) = (reader.string()?.to_vec(), reader.string()?);
         let (_valid_after_s, valid_before_s) = (reader.u64()?, reader.u64()?);
         // The critical options, the extensions and a reserved field.
         reader.skip_strings(3)?;
-        let issuer_key = SshPublicKey::from_blob(reader.string()?).ok()?;
-        let message = &blob[..blob.len() - reader.rest.len()];
-        if signature::verify(&issuer_key, message, reader.string()?).is_none() {
-            return Some(Err(invalid("its signature is not valid")));
-        }
-        Some(match NonZeroU64::new(serial) {
-            Some(serial) => Ok(Self {
-                serial: Serial(serial),
-                valid_before_s,
-                issuer_key,
-            }),
-            None => Err(invalid(
-                "it has no serial number, so a KRL cannot name it; rotate the CA key instead",
-            )),
-        })
+        let certificate = Self {
+            serial: NonZeroU64::new(serial).map(Serial),
+            key_blob,
+            key_id,
+            valid_before_s,
+            issuer_key: SshPublicKey::from_blob(reader.string()?).ok()?,
+        };
+        Some((certificate, reader.rest))
     }
 }

@@ -5,11 +5,11 @@ use super::{
     KeyAlgorithm, RsaSignature, SshPublicKey,
     certificate::{CertificateType, Options, PresentedCertificate, Serial, Template},
     encode_line,
-    krl::Krl,
+    krl::{Entry, Krl},
     private_key,
     wire::Writer,
 };
-use conclave_fuzz::{check_round_trip, explore, in_bounded_memory};
+use conclave_fuzz::{explore, in_bounded_memory};
 use conclave_key_algorithms::{KeyMaterial, KeySpec, KeyType};
 
 const MOUNT_TAG: &str = "a";
@@ -44,7 +44,7 @@ fn certify(public_key: SshPublicKey, issuer: &KeyMaterial) -> Vec<u8> {
     let certificate = PresentedCertificate::parse(&encode_line(&blob)).unwrap();
     assert_eq!(
         (certificate.serial, certificate.valid_before_s),
-        (template.serial, 2)
+        (Some(template.serial), 2)
     );
     blob
 }
@@ -151,21 +151,32 @@ fn certificates() {
 #[test]
 fn revocation_lists() {
     let seeds = || {
-        let sections = for_each_type(|_, key| (key, vec![Serial::random(), Serial::random()]));
+        let sections = for_each_type(|_, key| {
+            let mut entries = vec![
+                Entry::Serials(1, 1),
+                Entry::Serials(3, 9),
+                Entry::KeyId(vec![b'a']),
+            ];
+            entries.extend(Entry::all_for_key(key.blob()));
+            (Some(key), entries)
+        });
         [Vec::new(), sections[..1].to_vec(), sections.to_vec()].map(|sections| {
             let krl = Krl {
                 version: 7,
                 generated_s: 8,
+                comment: String::new(),
                 sections,
             };
-            krl.encode(MOUNT_TAG)
+            krl.for_mount(MOUNT_TAG).encode()
         })
     };
     explore!("ssh_revocation_lists", seeds(), |input: &[u8]| {
-        check_round_trip(
-            input,
-            |bytes| Krl::decode(bytes, MOUNT_TAG),
-            |krl: &Krl| krl.encode(MOUNT_TAG),
-        );
+        // Each bit of a bitmap is an entry.
+        if let Ok(krl) = in_bounded_memory(8 * input.len(), || Krl::decode(input)) {
+            let bytes = krl.for_mount(MOUNT_TAG).encode();
+            let published = Krl::decode(&bytes).unwrap();
+            assert!(published.is_from(MOUNT_TAG).unwrap());
+            assert_eq!(published.encode(), bytes);
+        }
     });
 }

@@ -2,6 +2,7 @@
 //!
 //! `ssh-key` reads public keys and writes Ed25519 private keys. The rest is here, because that crate has no KRLs, and rejects
 //! valid input: ECDSA private keys with a short scalar, Go's line width, SHA-1 signatures and certificates without an expiry.
+//! `docs/dev/decisions/dependencies.md` says why its next release does not replace this code either.
 
 pub(crate) mod certificate;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use ssh_key::{HashAlg, Mpint, public::KeyData};
 
 /// OpenSSH reads no larger integer.
 const INTEGER_BITS_MAX: usize = 16_384;
-const CA_RSA_BITS_MIN: usize = 2_048;
+const RSA_BITS_MIN: usize = 1_024;
 pub(super) const CERTIFICATE_SUFFIX: &str = "-cert-v01@openssh.com";
 
 /// A checked public key.
@@ -187,12 +187,11 @@ impl SshPublicKey {
         HashAlgorithm::Sha256.digest(&self.blob)
     }
 
-    /// Whether an issuer can have this key. Every release of OpenSSH with KRLs can parse such a key.
-    pub(super) fn can_be_issuer(&self) -> bool {
+    /// Whether a KRL can name it as a CA, which sshd must be able to parse.
+    pub(super) fn can_be_in_krl(&self) -> bool {
         match self.shape.algorithm {
-            KeyAlgorithm::Rsa => self.shape.bits >= CA_RSA_BITS_MIN,
-            KeyAlgorithm::Ed25519 => true,
-            algorithm => algorithm.curve().is_some(),
+            KeyAlgorithm::Rsa => self.shape.bits >= RSA_BITS_MIN,
+            algorithm => algorithm != KeyAlgorithm::Dsa,
         }
     }
 }

@@ -4,7 +4,7 @@ use super::{
     RsaSignature, SshPublicKey,
     certificate::{CertificateType, Options, PresentedCertificate, Serial, Template},
     encode_line,
-    krl::Krl,
+    krl::{Entry, KeyForm, Krl},
     private_key,
     wire::Writer,
 };
@@ -36,6 +36,25 @@ fn serial_numbers_are_hexadecimal_or_long_decimal_numbers() {
 }
 
 #[test]
+fn digits_alone_can_be_two_serial_numbers() {
+    for (text, hexadecimal, decimal) in [
+        ("42", 66, Some(42)),
+        ("7", 7, None),
+        ("2a", 42, None),
+        ("0x42", 66, None),
+        ("0x4000000000000000", 1 << 62, None),
+        ("4611686018427387904", 1 << 62, None),
+    ] {
+        assert_eq!(Serial::parse(text).unwrap().get(), hexadecimal, "{text}");
+        assert_eq!(
+            Serial::decimal_alternative(text).map(Serial::get),
+            decimal,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn a_certificate_verifies_only_while_it_is_intact() {
     use KeyType::{EcdsaP256, EcdsaP384, EcdsaP521, Ed25519, Rsa2048};
     for key_type in [Ed25519, EcdsaP256, EcdsaP384, EcdsaP521, Rsa2048] {
@@ -57,7 +76,7 @@ fn a_certificate_verifies_only_while_it_is_intact() {
             let certificate = PresentedCertificate::parse(&encode_line(&blob)).unwrap();
             assert_eq!(
                 (certificate.serial, certificate.valid_before_s),
-                (template.serial, u64::MAX)
+                (Some(template.serial), u64::MAX)
             );
             for length in (0..blob.len()).step_by(7) {
                 assert!(PresentedCertificate::parse(&encode_line(&blob[..length])).is_err());
@@ -93,25 +112,52 @@ fn an_ecdsa_private_key_can_have_a_short_scalar() {
 }
 
 #[test]
-fn only_a_complete_krl_of_the_same_mount_is_read() {
+fn only_a_complete_krl_of_the_same_mount_is_its_own() {
     let section = || {
         (
-            generate(KeyType::Ed25519).1,
-            vec![Serial::random(), Serial::random()],
+            Some(generate(KeyType::Ed25519).1),
+            vec![Entry::Serials(1, 1), Entry::Serials(2, 2)],
         )
     };
-    let krl = Krl {
-        version: 7,
-        generated_s: 8,
-        sections: vec![section(), section()],
-    };
-    let mut bytes = krl.encode("a");
-    assert_eq!(Krl::decode(&bytes, "a").unwrap().encode("a"), bytes);
-    assert!(Krl::decode(&bytes, "b").is_err());
+    let mut bytes = published(vec![section(), section()]);
+    let is_from = |bytes: &[u8], tag: &str| Krl::decode(bytes).and_then(|krl| krl.is_from(tag));
+    assert_eq!(Krl::decode(&bytes).unwrap().encode(), bytes);
+    assert!(is_from(&bytes, "a").unwrap() && is_from(&bytes, "b").is_err());
     for length in 0..bytes.len() {
-        assert!(Krl::decode(&bytes[..length], "a").is_err(), "{length}");
+        assert!(is_from(&bytes[..length], "a").is_err(), "{length}");
     }
     let last_serial = bytes.len() - 8;
     bytes[last_serial..].fill(0);
-    assert!(Krl::decode(&bytes, "a").is_err());
+    assert!(Krl::decode(&bytes).is_err());
+}
+
+#[test]
+fn overlapping_ranges_are_merged() {
+    let ranges = [(5, 20), (1, 9), (7, 7), (21, 21)].map(|(first, last)| Entry::Serials(first, last));
+    let krl = Krl::decode(&published(vec![(None, ranges.to_vec())])).unwrap();
+    assert_eq!(krl.sections[0].1, [Entry::Serials(1, 20), Entry::Serials(21, 21)]);
+}
+
+#[test]
+fn entries_that_would_make_sshd_reject_every_login_are_not_read() {
+    for entry in [
+        Entry::Serials(0, 5),
+        Entry::Serials(6, 5),
+        Entry::KeyId(b"a\0b".to_vec()),
+        Entry::Key(KeyForm::Sha1, vec![0; 32]),
+        Entry::Key(KeyForm::Sha256, vec![0; 20]),
+    ] {
+        let error = Krl::decode(&published(vec![(None, vec![entry])])).err().unwrap();
+        assert!(error.to_string().contains("malformed"), "{error}");
+    }
+}
+
+fn published(sections: Vec<(Option<SshPublicKey>, Vec<Entry>)>) -> Vec<u8> {
+    let krl = Krl {
+        version: 7,
+        generated_s: 8,
+        comment: String::new(),
+        sections,
+    };
+    krl.for_mount("a").encode()
 }

@@ -7,9 +7,11 @@ use super::{
 use crate::{
     format::{self, KeyAlgorithm, KeyShape, SshPublicKey, private_key},
     responses::{field_error, key_error},
+    revocation::is_key_revoked,
 };
 use conclave_api::ApiResponse;
-use conclave_cluster::model::Version;
+use conclave_certificates::CertificateStore;
+use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Version};
 use conclave_key_algorithms::{KeyMaterial, KeySpec, KeyType, SlowPool};
 use conclave_service::{
     keys::{NewKey, NewKeyVersion},
@@ -203,21 +205,36 @@ async fn create(
     let imported_pair = read_pair(fields).await?;
     let known_id = imported_pair.as_ref().map(|pair| id_of(&pair.public_key));
     // This check saves the work for a key that could not be added.
-    let barrier = call.app.cluster.read_barrier(call.deadline()).await;
-    let now_ms = barrier.map_err(OperationError::from)?.now_ms();
+    let snapshot = CertificateStore::new(&call.app, &call.address.mounted)
+        .snapshot()
+        .await?;
+    let now_ms = snapshot.now_ms();
     let (issuers, _) = Issuers::load(&call.app, &call.address.mounted).await?;
     placement.check(&issuers, &known_id.unwrap_or_default())?;
+    let awaits_krl = imported_pair.is_some() && call.app.cluster.state_machine_version() >= CLUSTER_SETTINGS;
     let pair = match imported_pair {
+        Some(pair) if is_key_revoked(&snapshot, pair.public_key.blob())? => {
+            return Err(invalid(
+                "the key is revoked in this mount, so hosts would reject its certificates",
+            ));
+        }
         Some(pair) => pair,
         None => generate_pair(fields).await?,
     };
     let id = id_of(&pair.public_key);
+    if issuers.revoked.contains_key(&id) {
+        warnings.push(
+            "this key was revoked when its issuer was deleted; its certificates are valid again".to_owned(),
+        );
+    }
     store_key(call, &id, &pair).await?;
     let result = Issuers::change(call, |issuers, draft| {
         placement.check(issuers, &id)?;
         if placement.becomes_default || issuers.all.is_empty() {
             issuers.default_id = Some(id.clone());
         }
+        // Terraform replaces a CA by deleting it and importing the same key.
+        issuers.revoked.remove(&id);
         if issuers.find(&id).is_some() {
             return Ok(false);
         }
@@ -227,6 +244,7 @@ async fn create(
             name: placement.name.to_owned(),
             public_key: pair.public_text.clone(),
             created_ms: now_ms,
+            awaits_krl,
         });
         KnownCa::put(draft, &call.address.mounted, &pair.public_key)?;
         Ok(true)

@@ -3,6 +3,7 @@
 use super::records::{DEFAULT, Issuers, find_key};
 use crate::{responses::list_with_info, roles};
 use conclave_api::ApiResponse;
+use conclave_cluster::apply::CLUSTER_SETTINGS;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
     body::Body,
@@ -63,7 +64,7 @@ pub(super) async fn write_default(call: Call, body: Body) -> Result<ApiResponse,
         ));
     }
     let (issuers, ()) = Issuers::change(&call, |issuers, _| {
-        issuers.default_id = Some(issuers.require(&reference)?.id.clone());
+        issuers.default_id = Some(issuers.require_usable(&reference)?.id.clone());
         Ok(())
     })
     .await?;
@@ -103,13 +104,13 @@ pub(super) async fn rename(
 }
 
 pub(super) async fn delete(call: Call, reference: PathParameter) -> Result<ApiResponse, VaultError> {
+    let revoked_ms = revocation_time_ms(&call).await?;
     let (_, deleted) = Issuers::change(&call, |issuers, _| {
         let Some(id) = issuers.find(reference.as_str()).map(|issuer| issuer.id.clone()) else {
             return Ok(None);
         };
         let references = issuers.references_to(&id);
-        issuers.all.retain(|issuer| issuer.id != id);
-        issuers.default_id.take_if(|default_id| *default_id == id);
+        remove(issuers, &id, revoked_ms);
         Ok(Some((id, references)))
     })
     .await?;
@@ -122,9 +123,13 @@ pub(super) async fn delete(call: Call, reference: PathParameter) -> Result<ApiRe
 }
 
 pub(super) async fn delete_all(call: Call) -> Result<ApiResponse, VaultError> {
+    let revoked_ms = revocation_time_ms(&call).await?;
     let (_, deleted) = Issuers::change(&call, |issuers, _| {
-        issuers.default_id = None;
-        Ok(std::mem::take(&mut issuers.all))
+        let deleted = issuers.all.clone();
+        for issuer in &deleted {
+            remove(issuers, &issuer.id, revoked_ms);
+        }
+        Ok(deleted)
     })
     .await?;
     for issuer in &deleted {
@@ -132,6 +137,21 @@ pub(super) async fn delete_all(call: Call) -> Result<ApiResponse, VaultError> {
     }
     let warning = (deleted.len() > 1).then(|| format!("all {} issuers were deleted", deleted.len()));
     Ok(envelope::no_content(&call.caller, warning.as_slice()))
+}
+
+/// The current time, once every node can publish a revoked CA key.
+async fn revocation_time_ms(call: &Call) -> Result<Option<u64>, OperationError> {
+    let now_ms = call.app.cluster.read_barrier(call.deadline()).await?.now_ms();
+    Ok((call.app.cluster.state_machine_version() >= CLUSTER_SETTINGS).then_some(now_ms))
+}
+
+/// Removes an issuer and revokes its key. The hosts' KRLs then remember the deletion, even if a restore undoes it.
+fn remove(issuers: &mut Issuers, id: &str, revoked_ms: Option<u64>) {
+    issuers.all.retain(|issuer| issuer.id != id);
+    issuers.default_id.take_if(|default_id| default_id.as_str() == id);
+    if let Some(revoked_ms) = revoked_ms {
+        issuers.revoke(id, revoked_ms);
+    }
 }
 
 /// Deletes a key, unless an issuer has it again.

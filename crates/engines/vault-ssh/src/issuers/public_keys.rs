@@ -1,6 +1,7 @@
 //! The issuers' public keys as text, without a token. They have no signature, so the plain HTTP listener does not serve them.
 
 use super::records::{DEFAULT, Issuers};
+use crate::revocation::published_issuers;
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::Info;
 use conclave_service::operations::OperationError;
@@ -42,16 +43,18 @@ async fn read_one(call: &PublicCall, reference: &str) -> Result<ApiResponse, Vau
     respond(
         issuers
             .find(reference)
+            .filter(|issuer| !issuers.is_revoked(issuer))
             .map(|issuer| issuer.public_key.clone())
             .unwrap_or_default(),
     )
 }
 
 async fn read_all(call: PublicCall) -> Result<ApiResponse, VaultError> {
-    let (issuers, _) = Issuers::load(&call.app, &call.address.mounted).await?;
+    let issuers = published_issuers(&call.app, &call.address.mounted).await?;
     let lines = issuers
         .all
         .iter()
+        .filter(|issuer| !issuers.is_revoked(issuer))
         .map(|issuer| Ok(issuer.parsed_key()?.to_line()));
     respond(lines.collect::<Result<_, OperationError>>()?)
 }

@@ -17,12 +17,13 @@ use conclave_vault::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use zeroize::Zeroizing;
 
 /// The reference to the default issuer.
 pub(crate) const DEFAULT: &str = "default";
 const NAME_BYTES_MAX: usize = 128;
+const REVOKED_MAX: usize = 512;
 
 /// A mount's issuers, in the order of their creation.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -31,6 +32,9 @@ pub(crate) struct Issuers {
     pub(super) default_id: Option<String>,
     /// When the mount got its first issuer, which may be deleted by now.
     pub(crate) first_created_ms: Option<u64>,
+    /// The IDs of the CAs whose keys are on the KRL, and since when. They are deleted, unless a restore brought them back.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) revoked: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -40,7 +44,10 @@ pub(crate) struct Issuer {
     pub(super) name: String,
     /// As it was imported, because Terraform compares the text.
     pub(super) public_key: String,
-    pub(super) created_ms: u64,
+    pub(crate) created_ms: u64,
+    /// Whether its key was imported, and neither its last KRL nor a confirmation has followed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) awaits_krl: bool,
 }
 
 /// The public key of a present or former issuer. Hosts can trust a CA after its deletion, so its revocations stay in the KRL.
@@ -90,6 +97,11 @@ impl Issuers {
         Ok((lookup.record.unwrap_or_default(), lookup.unchanged))
     }
 
+    pub(crate) async fn current(call: &Call) -> Result<Arc<Self>, OperationError> {
+        call.app.cluster.read_barrier(call.deadline()).await?;
+        Ok(Self::load(&call.app, &call.address.mounted).await?.0)
+    }
+
     /// Audits the lookup, and reads the current list.
     pub(super) async fn audited_read(call: &Call) -> Result<Arc<Self>, OperationError> {
         call.audit_lookup(Self::KIND).await?;
@@ -97,7 +109,7 @@ impl Issuers {
     }
 
     /// Changes the list, and returns the new one. `change` runs again after a concurrent change.
-    pub(super) async fn change<T: Send>(
+    pub(crate) async fn change<T: Send>(
         call: &Call,
         change: impl Fn(&mut Self, &mut Draft<'_>) -> Result<T, VaultError> + Send + Sync,
     ) -> Result<(Self, T), VaultError> {
@@ -142,6 +154,51 @@ impl Issuers {
         })
     }
 
+    /// Like [`Self::require`], for an issuer that is to sign.
+    pub(crate) fn require_usable(&self, reference: &str) -> Result<&Issuer, VaultError> {
+        let issuer = self.require(reference)?;
+        if self.is_revoked(issuer) {
+            let reason =
+                format!("the issuer {reference:?} is revoked; select another with `conclave ssh issuer use`");
+            return Err(OperationError::Invalid(reason).into());
+        }
+        Ok(issuer)
+    }
+
+    /// Puts a CA's key on the KRL. A deletion must never fail, so at the limit the one that was deleted first leaves it.
+    pub(crate) fn revoke(&mut self, id: &str, now_ms: u64) {
+        self.revoked.entry(id.to_owned()).or_insert(now_ms);
+        let deleted = self.revoked.iter().filter(|(id, _)| self.find(id).is_none());
+        let oldest = deleted
+            .min_by_key(|(_, time_ms)| **time_ms)
+            .map(|(id, _)| id.clone());
+        if let Some(oldest) = oldest.filter(|_| self.revoked.len() > REVOKED_MAX) {
+            self.revoked.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn is_revoked(&self, issuer: &Issuer) -> bool {
+        self.revoked.contains_key(&issuer.id)
+    }
+
+    pub(crate) fn awaiting_krl(&self) -> impl Iterator<Item = &Issuer> {
+        self.all
+            .iter()
+            .filter(|issuer| issuer.awaits_krl && !self.is_revoked(issuer))
+    }
+
+    /// What an operator still has to do about an issuer.
+    pub(crate) fn warning(&self, issuer: &Issuer) -> Option<String> {
+        let problem = match (self.is_revoked(issuer), issuer.awaits_krl) {
+            (true, _) => {
+                "was deleted after the backup, so it is revoked and signs nothing; select another, and destroy it"
+            }
+            (false, true) => "was imported, and still needs its KRL or a confirmation",
+            (false, false) => return None,
+        };
+        Some(format!("the issuer {} {problem}", issuer.label()))
+    }
+
     /// The references that find the issuer with this ID.
     pub(crate) fn references_to(&self, id: &str) -> Vec<String> {
         let name = self.find(id).map_or("", |issuer| &issuer.name);
@@ -177,12 +234,22 @@ impl Issuers {
             "public_key": issuer.public_key,
             "fingerprint": issuer.parsed_key()?.fingerprint(),
             "is_default": self.default_id.as_ref() == Some(&issuer.id),
+            "revoked": self.is_revoked(issuer),
+            "awaits_krl": issuer.awaits_krl,
             "creation_time": format_time(issuer.created_ms),
         }))
     }
 }
 
 impl Issuer {
+    pub(crate) fn label(&self) -> &str {
+        if self.name.is_empty() {
+            &self.id
+        } else {
+            &self.name
+        }
+    }
+
     pub(crate) fn parsed_key(&self) -> Result<SshPublicKey, OperationError> {
         parse_stored(&self.public_key)
     }

@@ -3,31 +3,44 @@
 //! | module | purpose |
 //! |---|---|
 //! | `revoke` | revokes a certificate |
+//! | `keys` | revokes a key or a key ID |
+//! | `entries` | the stored form of the KRL's entries |
 //! | `publication` | serves the KRL |
-//! | `recovery` | brings back the revocations that a restore lost |
+//! | `import` | adds the entries of a KRL |
+//! | `recovery` | whether revocations may be missing |
 
+mod entries;
+mod import;
+mod keys;
 mod publication;
 mod recovery;
 mod revoke;
 
-use crate::issuers::Issuers;
+pub(crate) use entries::{is_key_id_revoked, is_key_revoked};
+
+use crate::{issuers::Issuers, roles};
 use conclave_api::AppState;
-use conclave_certificates::{ListSpec, MountDescription};
+use conclave_certificates::{CertificateStore, ListSpec, MountDescription};
 use conclave_key_algorithms::HashAlgorithm;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
-use conclave_vault::routes::RouteSpec;
+use conclave_vault::{call::Call, errors::VaultError, routes::RouteSpec};
 use futures::{FutureExt, future::BoxFuture};
 use std::sync::Arc;
 
 /// The KRL's name in the store of certificates.
 pub(crate) const LIST_NAME: &str = "krl";
 
-const MAY_BE_MISSING: &str = "the KRL is not published, because the cluster was restored or recovered and revocations may be \
-     missing; import a host's copy with `conclave ssh revocation import FILE`, or confirm that none is newer with `conclave ssh \
+const MAY_BE_MISSING: &str = "the KRL and the CA keys are not published, because the cluster was restored or recovered and revocations may be \
+     missing; import a host's KRL with `conclave ssh revocation import FILE`, or confirm that none is newer with `conclave ssh \
      revocation confirm`";
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let mut routes = vec![revoke::route(), publication::route()];
+    let mut routes = vec![
+        revoke::route(),
+        keys::route(),
+        import::route(),
+        publication::route(),
+    ];
     routes.extend(recovery::routes());
     routes
 }
@@ -37,24 +50,53 @@ pub(crate) fn describe<'a>(
     mount: &'a Arc<LocatedMount>,
 ) -> BoxFuture<'a, Result<MountDescription, OperationError>> {
     async move {
+        let (issuers, _) = Issuers::load(app, mount).await?;
+        let expiry_warnings_ms = roles::select(app, mount, |role| {
+            Some(role.expiry_warning_ms).filter(|ms| *ms > 0)
+        })
+        .await?;
         Ok(MountDescription {
-            issuers: Vec::new(),
-            signers: Vec::new(),
-            lists: Vec::from_iter(list_spec(app, mount).await?),
+            lists: Vec::from_iter(list_spec(&issuers)),
+            expiry_warnings_ms,
+            ..MountDescription::default()
         })
     }
     .boxed()
 }
 
-/// The mount's KRL, from this node's applied state. `None` if the mount never had an issuer.
-async fn list_spec(app: &AppState, mount: &LocatedMount) -> Result<Option<ListSpec>, OperationError> {
-    let (issuers, _) = Issuers::load(app, mount).await?;
-    Ok(issuers.first_created_ms.map(|created_ms| ListSpec {
+/// The mount's KRL. `None` if the mount never had an issuer.
+fn list_spec(issuers: &Issuers) -> Option<ListSpec> {
+    issuers.first_created_ms.map(|created_ms| ListSpec {
         name: LIST_NAME.to_owned(),
         issuer: String::new(),
         created_ms,
         renews: false,
-    }))
+        unconfirmed_import_ms: issuers.awaiting_krl().next().map(|issuer| issuer.created_ms),
+    })
+}
+
+/// The current issuers, if hosts may replace their files. A restore can bring back a deleted CA, and a shorter KRL would
+/// overwrite the copies from which the operator can restore the rest.
+pub(crate) async fn published_issuers(
+    app: &Arc<AppState>,
+    mount: &Arc<LocatedMount>,
+) -> Result<Arc<Issuers>, VaultError> {
+    let snapshot = CertificateStore::new(app, mount).snapshot().await?;
+    let (issuers, _) = Issuers::load(app, mount).await?;
+    match snapshot.is_withheld(&list_spec(&issuers).ok_or(VaultError::Nothing)?)? {
+        true => Err(VaultError::Unfinished(MAY_BE_MISSING.to_owned())),
+        false => Ok(issuers),
+    }
+}
+
+async fn withheld_warning(call: &Call) -> Result<Option<String>, VaultError> {
+    match published_issuers(&call.app, &call.address.mounted).await {
+        Ok(_) | Err(VaultError::Nothing) => Ok(None),
+        Err(VaultError::Unfinished(reason)) => Ok(Some(format!(
+            "hosts do not learn of this revocation yet: {reason}"
+        ))),
+        Err(error) => Err(error),
+    }
 }
 
 /// Identifies a mount in its public KRL, also after a move or a restore.

@@ -3,10 +3,14 @@
 //! sshd rejects every key if it cannot read its KRL, and accepts every certificate that the KRL omits. So a response is either
 //! a complete list or an error, after which a host keeps its copy. A KRL has no signature, so only TLS listeners serve it.
 
-use super::{LIST_NAME, MAY_BE_MISSING, list_spec, mount_tag};
+use super::{
+    LIST_NAME,
+    entries::{ANY_ISSUER, parse_name},
+    mount_tag, published_issuers,
+};
 use crate::{
-    format::{certificate::Serial, krl::Krl},
-    issuers::KnownCa,
+    format::krl::{Entry, KeyForm, Krl},
+    issuers::{Issuers, KnownCa},
 };
 use conclave_api::{ApiResponse, AppState};
 use conclave_certificates::{CertificateStore, ListDraft, ListRequest, Revocation, SignedList};
@@ -26,18 +30,14 @@ pub(super) fn route() -> (&'static str, RouteSpec) {
 async fn read(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let (app, mount) = (call.app.clone(), call.address.mounted.clone());
     let store = CertificateStore::new(&app, &mount);
-    let list = list_spec(&app, &mount).await?.ok_or(VaultError::Nothing)?;
-    // A shorter list would also overwrite the hosts' copies, from which the operator can restore the rest.
-    if store.snapshot().await?.revocation_status(&[list])?.may_be_missing {
-        return Err(VaultError::Unfinished(MAY_BE_MISSING.to_owned()));
-    }
+    let issuers = published_issuers(&app, &mount).await?;
     let request = ListRequest {
         name: LIST_NAME.to_owned(),
-        settings: String::new(),
+        settings: issuers.revoked.keys().map(String::as_str).collect(),
         force: false,
     };
     let published = store.current_list(request, move |draft| {
-        build(app.clone(), mount.clone(), draft).boxed()
+        build(app.clone(), mount.clone(), issuers.clone(), draft).boxed()
     });
     Ok(ApiResponse::shared(
         "application/octet-stream",
@@ -48,20 +48,32 @@ async fn read(call: PublicCall) -> Result<ApiResponse, VaultError> {
 async fn build(
     app: Arc<AppState>,
     mount: Arc<LocatedMount>,
+    issuers: Arc<Issuers>,
     draft: ListDraft,
 ) -> Result<SignedList, OperationError> {
-    let serials = spawn_blocking(move || serials_by_issuer(draft.revocations));
-    let mut sections = Vec::new();
-    for (issuer, serials) in serials.await.map_err(|_| OperationError::Stopping)?? {
-        let issuer_key = KnownCa::find(&app, &mount, &issuer).await?;
-        sections.push((issuer_key.ok_or_else(corruption)?, serials));
+    let groups = spawn_blocking(move || entries_by_issuer(draft.revocations));
+    let mut groups = groups.await.map_err(|_| OperationError::Stopping)??;
+    let mut general_entries = groups.remove(ANY_ISSUER).unwrap_or_default();
+    for issuer in issuers.revoked.keys() {
+        let issuer_key = KnownCa::find(&app, &mount, issuer)
+            .await?
+            .ok_or_else(corruption)?;
+        general_entries.push(Entry::Key(KeyForm::Blob, issuer_key.blob().to_vec()));
+    }
+    let mut sections = vec![(None, general_entries)];
+    for (issuer, entries) in groups {
+        let issuer_key = KnownCa::find(&app, &mount, &issuer)
+            .await?
+            .ok_or_else(corruption)?;
+        sections.push((Some(issuer_key), entries));
     }
     let krl = Krl {
         version: draft.number,
         generated_s: draft.now_ms / 1_000,
+        comment: String::new(),
         sections,
     };
-    let bytes = spawn_blocking(move || krl.encode(&mount_tag(&mount)));
+    let bytes = spawn_blocking(move || krl.for_mount(&mount_tag(&mount)).encode());
     Ok(SignedList {
         bytes: bytes.await.map_err(|_| OperationError::Stopping)?,
         next_update_ms: None,
@@ -69,13 +81,12 @@ async fn build(
     })
 }
 
-fn serials_by_issuer(revocations: Vec<Revocation>) -> Result<BTreeMap<String, Vec<Serial>>, OperationError> {
-    let mut groups: BTreeMap<String, Vec<Serial>> = BTreeMap::new();
+fn entries_by_issuer(revocations: Vec<Revocation>) -> Result<BTreeMap<String, Vec<Entry>>, OperationError> {
+    let mut groups: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
     for revocation in revocations {
-        let serial = Serial::parse(&revocation.serial).ok_or_else(corruption)?;
-        groups.entry(revocation.issuer).or_default().push(serial);
+        let entry = parse_name(&revocation.serial).ok_or_else(corruption)?;
+        groups.entry(revocation.issuer).or_default().push(entry);
     }
-    groups.values_mut().for_each(|serials| serials.sort_unstable());
     Ok(groups)
 }
 

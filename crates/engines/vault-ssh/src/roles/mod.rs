@@ -20,7 +20,10 @@ use crate::{
     responses::list_with_info,
 };
 use conclave_api::{ApiResponse, AppState};
-use conclave_cluster::model::Action::{Delete, Info, List, Put};
+use conclave_cluster::{
+    apply::CLUSTER_SETTINGS,
+    model::Action::{Delete, Info, List, Put},
+};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_vault::{
     body::Body,
@@ -64,9 +67,17 @@ pub(crate) async fn issuer_references(
     app: &AppState,
     mount: &LocatedMount,
 ) -> Result<BTreeMap<String, String>, OperationError> {
+    select(app, mount, |role| Some(role.issuer_ref.clone())).await
+}
+
+/// One setting of each role that has it, from this node's applied state.
+pub(crate) async fn select<T: Send + 'static>(
+    app: &AppState,
+    mount: &LocatedMount,
+    setting: fn(&Role) -> Option<T>,
+) -> Result<BTreeMap<String, T>, OperationError> {
     let (registry, accessor) = (app.operations.registry(), &mount.mount.accessor);
-    let pick =
-        |name: &str, role: Arc<Role>| Some((name.split_once('/')?.1.to_owned(), role.issuer_ref.clone()));
+    let pick = move |name: &str, role: Arc<Role>| Some((name.split_once('/')?.1.to_owned(), setting(&role)?));
     let page = registry.page(
         &mount.namespace.home,
         accessor,
@@ -95,12 +106,19 @@ async fn list(call: Call) -> Result<ApiResponse, VaultError> {
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let role = records::audited_read::<Role>(&call, name_from_path(&name)?).await?;
-    Ok(envelope::ok(&call.caller, &SETTINGS.render(&role)))
+    let mut view = SETTINGS.render(&role);
+    if role.expiry_warning_ms == 0 {
+        view.remove("expiry_warning");
+    }
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     let role = Role::from_fields(&fields)?;
+    if role.expiry_warning_ms > 0 {
+        call.require_version(CLUSTER_SETTINGS).await?;
+    }
     records::change(&call, name, |_| Ok(role.clone())).await?;
     let mut warnings = fields.warnings(&SETTINGS.fields());
     warnings.extend(role.warnings());

@@ -55,6 +55,12 @@ pub(crate) struct Role {
     pub(super) ttl_ms: u64,
     pub(super) max_ttl_ms: u64,
     pub(crate) not_before_ms: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) expiry_warning_ms: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Record for Role {
@@ -229,6 +235,12 @@ pub(super) const SETTINGS: Table<Role> = Table::new(&[
         "How long before its creation a certificate is valid, for hosts whose clock is behind."
     )
     .default_json("30"),
+    setting!(
+        "expiry_warning",
+        Millis,
+        Role.expiry_warning_ms,
+        "How long before its expiry a certificate without a successor is reported, however short-lived it is."
+    ),
     Setting::unstored(field("cidr_list", Kind::Text, ONLY_FOR_PASSWORDS).rejected_by_handler()),
     Setting::unstored(field("exclude_cidr_list", Kind::Text, ONLY_FOR_PASSWORDS).rejected_by_handler()),
     Setting::unstored(field("port", Kind::Integer, "It applies only to one-time passwords.").informational()),

@@ -1,0 +1,149 @@
+//! `conclave ssh issuer import`. The KRL is sent before the key, so hosts are never offered the CA without its revocations.
+
+use crate::files;
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use clap::Args;
+use conclave_cli_admin::text::{file_name, read_text};
+use conclave_cli_connection::vault::VaultRequest;
+use conclave_cli_io::{CliError, output::Format};
+use conclave_cli_pki::{Engine, ISSUER, Mount, MountArgs, enable_mount, read_krl};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::path::PathBuf;
+
+/// Import an existing CA with its KRL
+///
+/// It creates the mount if needed, as `setup` does. Repeat it after a failure. A token needs `update` on krl/import,
+/// issuers/import/NAME and krl/confirm.
+#[derive(Args, Debug)]
+pub(crate) struct Import {
+    /// Its name
+    name: String,
+    /// Its private key, without a passphrase. The public key must be in FILE.pub
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The KRL that hosts have as RevokedKeys
+    #[arg(long, value_name = "FILE", required_unless_present = "nothing_revoked")]
+    krl: Option<PathBuf>,
+    /// Confirm that none of its certificates is revoked, instead of --krl
+    #[arg(long, conflicts_with = "krl")]
+    nothing_revoked: bool,
+    /// Make it the default issuer. A mount's first issuer always is
+    #[arg(long)]
+    default: bool,
+    #[command(flatten)]
+    mount: MountArgs,
+}
+
+#[derive(Serialize)]
+struct KeyImport<'a> {
+    private_key: &'a str,
+    public_key: String,
+    set_default: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ImportedKrl {
+    entries: u64,
+    issuer_ids: Vec<String>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct ImportedIssuer {
+    issuer_id: String,
+    issuer_name: String,
+    fingerprint: String,
+    is_default: bool,
+    #[serde(default, skip_serializing)]
+    awaits_krl: bool,
+    #[serde(skip_deserializing)]
+    revocations: u64,
+}
+
+impl Import {
+    pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
+        let (private_key, name) = (read_text(&self.file)?, file_name(&self.file));
+        let mut public_path = self.file.clone();
+        public_path.as_mut_os_string().push(".pub");
+        if !private_key.contains("PRIVATE KEY-----") {
+            return Err(CliError::Invalid(format!("{name} is not a private key")));
+        }
+        if !public_path.exists() {
+            return Err(CliError::Invalid(format!(
+                "{name}.pub does not exist; `ssh-keygen -y` prints the public key"
+            )));
+        }
+        let key = KeyImport {
+            private_key: &private_key,
+            public_key: files::read_line(&public_path, "public key")?,
+            set_default: self.default,
+        };
+        let krl = self.krl.as_deref().map(read_krl).transpose()?;
+        let work =
+            async |mount: &Mount<'_>, name: &str| import(mount, name, &key, krl.as_deref(), format).await;
+        self.mount
+            .select(Engine::Ssh)
+            .run_named(ISSUER, &self.name, format, work)
+            .await
+    }
+}
+
+async fn import(
+    mount: &Mount<'_>,
+    name: &str,
+    key: &KeyImport<'_>,
+    krl: Option<&[u8]>,
+    format: Format,
+) -> Result<(), CliError> {
+    let (session, key_path) = (mount.session, mount.object_route("issuers/import", name)?);
+    enable_mount(mount).await?;
+    let mut list = ImportedKrl::default();
+    if let Some(krl) = krl {
+        let fields = json!({"krl": BASE64_STANDARD.encode(krl), "external": true});
+        let request = VaultRequest::write(&mount.route("krl/import"), &fields);
+        list = session.send(request.long_running()).await?.data()?;
+    }
+    let result = session
+        .send(VaultRequest::write(&key_path, key).idempotent())
+        .await;
+    if result.is_err() && list.entries > 0 {
+        session.warn("the KRL is imported, but the key is not; correct the error, and repeat the command");
+    }
+    let mut issuer: ImportedIssuer = result?.data()?;
+    // A node of release 0.4 never sets this, and would take the request for the confirmation of a restore.
+    if issuer.awaits_krl {
+        let request = VaultRequest::write(
+            &mount.route("krl/confirm"),
+            &json!({"issuer_ref": issuer.issuer_id}),
+        );
+        session.send(request.idempotent()).await?;
+    }
+    if !list.issuer_ids.is_empty() && !list.issuer_ids.contains(&issuer.issuer_id) {
+        session.warn(
+            "the KRL names only other CAs; if it is the wrong one, repeat the command with the right one",
+        );
+    }
+    session.warn(
+        "its earlier certificates are not in the inventory, so reports and offboarding miss them; revoke them by file, key or key ID",
+    );
+    issuer.revocations = list.entries;
+    let label = if issuer.issuer_name.is_empty() {
+        &issuer.issuer_id
+    } else {
+        &issuer.issuer_name
+    };
+    format.print(&issuer, || {
+        format!(
+            "The issuer {} is imported{}. Revocations: {}.\nReplace each host's KRL once with `{}`.",
+            mount.printed(label),
+            if issuer.is_default {
+                ", and is the default"
+            } else {
+                ""
+            },
+            issuer.revocations,
+            mount.command("krl FILE --force")
+        )
+    })
+}

@@ -1,0 +1,242 @@
+//! Imports a KRL: the mount's own after a restore, or the one that an imported CA had.
+//!
+//! A KRL has no signature to check. It can only add revocations, and say what `krl/confirm` can say.
+
+use super::{
+    entries::{ANY_ISSUER, is_plain, revocation_of, revoke_covered_certificates},
+    list_spec, mount_tag,
+    recovery::confirm_imports,
+    withheld_warning,
+};
+use crate::{
+    format::{
+        certificate::Serial,
+        krl::{Entry, KeyForm, Krl},
+    },
+    issuers::{Issuers, KnownCa, id_of},
+    responses::{field_error, key_error},
+};
+use conclave_api::ApiResponse;
+use conclave_certificates::{CertificateStore, ListImport, Revocation};
+use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Action};
+use conclave_key_algorithms::{KeyError, SlowPool, decode_base64};
+use conclave_service::operations::OperationError;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::{VaultError, invalid},
+    fields::{Field, Fields, Kind, field},
+    routes::RouteSpec,
+};
+use serde_json::json;
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::task::spawn_blocking;
+
+/// Enough for the base64 of a million serial numbers.
+const IMPORT_BYTES_MAX: usize = 16 << 20;
+/// A longer range among the random serial numbers would revoke future certificates.
+const RANDOM_RANGE_MAX: u64 = 1 << 32;
+const KRL: Field = field(
+    "krl",
+    Kind::Base64,
+    "A KRL of this mount or of ssh-keygen, in base64.",
+)
+.required();
+const EXTERNAL: Field = field(
+    "external",
+    Kind::Flag,
+    "Whether it belongs to a CA that is being imported. It can then be another mount's, and never settles a restore.",
+);
+const FIELDS: [Field; 2] = [KRL, EXTERNAL];
+
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let route = RouteSpec::new("Adds the entries of a KRL.")
+        .write(Action::Revoke, import)
+        .fields(&FIELDS)
+        .with_large_body(IMPORT_BYTES_MAX);
+    ("/ssh/krl/import", route)
+}
+
+async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let (fields, mount) = (Fields::read(&body)?, &call.address.mounted);
+    let text = fields.string(KRL.name)?.unwrap_or_default();
+    let decoding = SlowPool::shared().run_long(move |_| {
+        Krl::decode(&decode_base64(&text).ok_or_else(|| KeyError::Invalid("it is not base64".to_owned()))?)
+    });
+    let krl = decoding
+        .await
+        .map_err(key_error)?
+        .map_err(field_error(KRL.name))?;
+    let is_external = fields.flag(EXTERNAL.name)?.unwrap_or_default();
+    let is_own = !is_external && krl.is_from(&mount_tag(mount)).map_err(field_error(KRL.name))?;
+    let issuers = Issuers::current(&call).await?;
+    let ids: Vec<String> = krl
+        .sections
+        .iter()
+        .filter_map(|(key, _)| key.as_ref().map(id_of))
+        .collect();
+    let mut warnings = fields.warnings(&FIELDS);
+    let outcome = if is_own {
+        import_own(&call, &issuers, krl).await?
+    } else {
+        call.require_version(CLUSTER_SETTINGS).await?;
+        warnings.extend(check_foreign(&issuers, &krl)?);
+        let (entries, added) = (krl.entry_count() as u64, store_entries(&call, krl).await?);
+        // A list that names no CA can only be meant for the one issuer that waits.
+        let is_implied = ids.is_empty() && !is_external && issuers.awaiting_krl().count() == 1;
+        confirm_imports(&call, &issuers, &|issuer| is_implied || ids.contains(&issuer.id)).await?;
+        let warning = withheld_warning(&call).await?;
+        ListImport {
+            entries,
+            added,
+            may_be_missing: warning.is_some(),
+            warning,
+        }
+    };
+    warnings.extend(outcome.warning.clone());
+    let issuers = Issuers::current(&call).await?;
+    warnings.extend(issuers.all.iter().filter_map(|issuer| issuers.warning(issuer)));
+    let mut view = json!(outcome);
+    view["issuer_ids"] = json!(ids);
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
+}
+
+async fn import_own(call: &Call, issuers: &Issuers, mut krl: Krl) -> Result<ListImport, VaultError> {
+    let list = list_spec(issuers).ok_or_else(|| invalid("the mount never had an issuer; add one first"))?;
+    let (number, entries) = (krl.version, krl.entry_count() as u64);
+    let mut added = revoke_deleted_issuers(call, issuers, &mut krl).await?;
+    added += store_entries(call, krl).await?;
+    let store = CertificateStore::new(&call.app, &call.address.mounted);
+    let outcome = store
+        .import_list(&call.caller, &list, Some(number), Vec::new())
+        .await?;
+    Ok(ListImport {
+        entries,
+        added,
+        ..outcome
+    })
+}
+
+/// Moves the keys of the mount's CAs from the list to the record of the issuers. Returns how many are new there.
+async fn revoke_deleted_issuers(call: &Call, issuers: &Issuers, krl: &mut Krl) -> Result<u64, VaultError> {
+    let (mut keys, mut ids) = (BTreeSet::new(), Vec::new());
+    for id in issuers.revoked.keys() {
+        let key = KnownCa::find(&call.app, &call.address.mounted, id).await?;
+        keys.extend(key.map(|key| Entry::Key(KeyForm::Blob, key.blob().to_vec())));
+    }
+    for issuer in issuers.all.iter().filter(|issuer| !issuers.is_revoked(issuer)) {
+        let key = issuer.parsed_key()?;
+        keys.extend(Entry::all_for_key(key.blob()));
+        // An issuer that is newer than the list was imported again on purpose.
+        if krl.has_key(&key) && issuer.created_ms / 1_000 <= krl.generated_s {
+            ids.push(issuer.id.as_str());
+        }
+    }
+    for (_, entries) in krl.sections.iter_mut().filter(|(key, _)| key.is_none()) {
+        entries.retain(|entry| !keys.contains(entry));
+    }
+    if !ids.is_empty() {
+        call.require_version(CLUSTER_SETTINGS).await?;
+        let now_ms = call.app.cluster.view().time_ms();
+        Issuers::change(call, |issuers, _| {
+            ids.iter().for_each(|id| issuers.revoke(id, now_ms));
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(ids.len() as u64)
+}
+
+/// Rejects a list that would make an issuer useless, and warns about what else will not work.
+fn check_foreign(issuers: &Issuers, krl: &Krl) -> Result<BTreeSet<String>, VaultError> {
+    let mut warnings = BTreeSet::new();
+    for issuer in &issuers.all {
+        if krl.has_key(&issuer.parsed_key()?) {
+            return Err(invalid(format!(
+                "the KRL revokes the key of the issuer {}; destroy that first",
+                issuer.label()
+            )));
+        }
+    }
+    for (key, entries) in &krl.sections {
+        let covers_new_serials = |entry: &Entry| match entry {
+            Entry::Serials(first, last) => {
+                last.saturating_sub(Serial::RANDOM_MIN.get().max(*first)) > RANDOM_RANGE_MAX
+            }
+            _ => false,
+        };
+        if entries.iter().any(covers_new_serials) {
+            const PROBLEM: &str =
+                "a range in the KRL covers the serial numbers of future certificates, which start at 2^62";
+            let key = key.as_ref().filter(|key| issuers.find(&id_of(key)).is_none());
+            let fingerprint = key.ok_or_else(|| invalid(PROBLEM))?.fingerprint();
+            warnings.insert(format!("do not sign with the CA {fingerprint}: {PROBLEM}"));
+        }
+        if entries
+            .iter()
+            .any(|entry| matches!(entry, Entry::Key(KeyForm::Sha256, _)))
+        {
+            warnings.insert(
+                "the KRL has SHA-256 fingerprints, so every host needs OpenSSH 7.9 or later".to_owned(),
+            );
+        }
+    }
+    Ok(warnings)
+}
+
+/// Returns how many entries are new.
+async fn store_entries(call: &Call, krl: Krl) -> Result<u64, VaultError> {
+    let (mount, krl, mut added) = (&call.address.mounted, Arc::new(krl), 0);
+    // Hosts can trust CAs that the mount never had, or that a restore lost.
+    for (key, _) in &krl.sections {
+        if let Some(key) = key
+            && KnownCa::find(&call.app, mount, &id_of(key)).await?.is_none()
+        {
+            call.change("ssh CA public key", |draft| KnownCa::put(draft, mount, key))
+                .await?;
+        }
+    }
+    let store = CertificateStore::new(&call.app, mount);
+    // The second pass stores the serial numbers whose plain name another issuer took during the first.
+    for _ in 0..2 {
+        let revocations = missing_revocations(&store, krl.clone()).await?;
+        if !revocations.iter().all(is_plain) {
+            call.require_version(CLUSTER_SETTINGS).await?;
+        }
+        added += store.revoke_all(&call.caller, revocations).await?;
+    }
+    let is_serial = |entry: &Entry| matches!(entry, Entry::Serials(..));
+    if !krl
+        .sections
+        .iter()
+        .all(|(_, entries)| entries.iter().all(is_serial))
+    {
+        revoke_covered_certificates(call).await?;
+    }
+    Ok(added)
+}
+
+async fn missing_revocations(
+    store: &CertificateStore,
+    krl: Arc<Krl>,
+) -> Result<Vec<Revocation>, OperationError> {
+    let snapshot = store.snapshot().await?;
+    let search = spawn_blocking(move || {
+        let mut revocations = Vec::new();
+        for (key, entries) in &krl.sections {
+            let issuer = key.as_ref().map_or(ANY_ISSUER.to_owned(), id_of);
+            for entry in entries {
+                let revocation = revocation_of(&snapshot, &issuer, entry)?;
+                if snapshot
+                    .revocation(&revocation.list, &revocation.serial)?
+                    .is_none()
+                {
+                    revocations.push(revocation);
+                }
+            }
+        }
+        Ok::<_, OperationError>(revocations)
+    });
+    search.await.map_err(|_| OperationError::Stopping)?
+}
