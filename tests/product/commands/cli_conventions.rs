@@ -107,9 +107,9 @@ async fn new_spellings_are_strict_and_released_ones_keep_their_exit_codes() {
     let base = directory.path().join("web").display().to_string();
     cluster.succeed(&["pki", "setup", "--domain", "example.com"]);
     cluster.succeed(&["pki", "issue", "www.example.com", "--output", &base]);
-    for noun in ["tls", "pki"] {
+    for (noun, result) in [("tls", "did not revoke it at its CA"), ("pki", "is revoked.")] {
         let text = cluster.succeed(&[noun, "revoke", &format!("{base}.pem")]);
-        assert!(text.contains("did not revoke it at its CA"), "{text}");
+        assert!(text.contains(result), "{text}");
     }
 }
 

@@ -2,11 +2,11 @@
 
 use super::{
     AcmeServer,
-    client::{AcmeClient, assert_problem},
+    client::{AcmeClient, assert_problem, new_key},
     one_node,
 };
 use crate::engines::pki::{call, call_at, read, text, token_with};
-use conclave_testkit::vault::Vault;
+use conclave_testkit::{programs::json_lines, vault::Vault};
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -65,11 +65,6 @@ async fn only_the_confirmed_keys_and_accounts_of_that_person_are_revoked() {
         !keys.to_string().contains(text(&token["data"]["accessor"])),
         "{keys}"
     );
-    let report = run(server.cluster.command(), "report exposure user:ada");
-    assert!(
-        report.contains("ACME binding keys that it created: 2"),
-        "{report}"
-    );
     let limited = token_with(root, LIMITED_POLICY).await;
     let mut command = server.cluster.command_as(None);
     command.env("CONCLAVE_TOKEN", limited.token());
@@ -116,4 +111,23 @@ async fn only_the_confirmed_keys_and_accounts_of_that_person_are_revoked() {
     other_client.order(&["b.example.test"]).await;
     unbound_client.order(&["c.example.test"]).await;
     assert_eq!(offboard(&["--dry-run"])["created"], json!([]));
+
+    // The report's commands revoke an account, its certificate and an unused key.
+    server.obtain(&other_client, "d.example.test", &new_key()).await;
+    let commands = || -> Vec<String> {
+        let output = server.cluster.run(&["--json", "report", "exposure", "user:bob"]);
+        let rows = json_lines(&output);
+        let commands = rows
+            .iter()
+            .filter_map(|row| row["explanation"].as_str()?.split_once("revoke: conclave "));
+        commands
+            .map(|(_, command)| command.replace("pki revoke", "pki revoke --yes"))
+            .collect()
+    };
+    let revocations = commands();
+    assert_eq!(revocations.len(), 3, "{revocations:?}");
+    for command in revocations {
+        run(server.cluster.command(), &command);
+    }
+    assert_eq!(commands(), [""; 0]);
 }

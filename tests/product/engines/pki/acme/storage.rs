@@ -75,4 +75,12 @@ async fn accounts_and_orders_continue_after_a_restore() {
     );
     assert_problem(&later_client.register_bound(&binding).await, 403, "unauthorized");
     later_client.register(json!({})).await.expect(201);
+
+    let cluster = &mut server.cluster;
+    cluster.kill(0).await;
+    fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
+    let report = cluster.succeed(&["restore", &backup, "--config", &config, "--revoke-credentials"]);
+    assert!(report.contains("ACME accounts"), "{report}");
+    cluster.restart(0).await;
+    assert_problem(&client.try_order(&["a.test"]).await, 400, "accountDoesNotExist");
 }

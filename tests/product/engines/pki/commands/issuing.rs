@@ -159,9 +159,7 @@ async fn the_inventory_is_filtered_and_followed_to_its_end() {
 
     fixture.fail(&format!("pki revoke --serial {old}"), 2, "--yes");
     fixture.run(&format!("pki revoke --serial {old} --yes"));
-    assert_contains(&fixture.run("pki revoke b.example.com.pem --yes"), "--mount PATH");
-    assert_eq!(fixture.state(&lonely), "valid");
-    fixture.run("pki revoke b.example.com.pem --mount pki --yes");
+    fixture.run("pki revoke b.example.com.pem --yes");
     assert_eq!(serials("--state revoked"), [&*old, &*lonely]);
     assert_eq!(fixture.state(&lonely), "revoked");
 

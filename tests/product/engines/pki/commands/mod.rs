@@ -1,5 +1,6 @@
 //! `conclave pki` for PKI mounts, the tasks behind it, and certificates in the reports.
 
+mod chains;
 mod import;
 mod issuing;
 mod reports;

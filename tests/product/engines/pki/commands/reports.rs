@@ -68,7 +68,7 @@ async fn exposure_lists_certificates_with_commands_that_revoke_them() {
         let (_, command) = text(&row["explanation"])
             .split_once("conclave ")
             .expect("a command");
-        fixture.run(&format!("{} --yes", command.replace("FILE", "unstored.pem")));
+        fixture.run(&format!("{command} --yes"));
     }
     // Deleting a CA key does not make its copy harmless.
     fixture
