@@ -58,6 +58,7 @@ static TYPE: EngineType = EngineType {
 /// The `pki` secrets engine.
 pub static BACKEND: Backend = Backend {
     base64_prefix: Some("ocsp/"),
+    forwarding: Some(authority::moves::FORWARDING),
     jobs: &[
         authority::private_keys::CLEANUP_JOB,
         issuance::LEASE_JOB,
