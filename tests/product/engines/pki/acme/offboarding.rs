@@ -121,7 +121,11 @@ async fn only_the_confirmed_keys_and_accounts_of_that_person_are_revoked() {
             .iter()
             .filter_map(|row| row["explanation"].as_str()?.split_once("revoke: conclave "));
         commands
-            .map(|(_, command)| command.replace("pki revoke", "pki revoke --yes"))
+            .map(|(_, command)| {
+                command
+                    .replace("pki revoke", "pki revoke --yes")
+                    .replace("api delete", "api delete --yes")
+            })
             .collect()
     };
     let revocations = commands();
