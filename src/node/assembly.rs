@@ -25,7 +25,7 @@ use conclave_types::grants::ConfiguredGrants;
 use conclave_usage::Usage;
 use conclave_vault::{
     backend::Backends,
-    identity::{alias_cleanup_hook, audited_entity_ids},
+    identity::{LinkedCertificates, alias_cleanup_hook, audited_entity_ids},
     native_tokens::NativeTokens,
 };
 use std::{
@@ -210,6 +210,10 @@ impl Foundation {
             BackupTester::new(sealer.clone(), config).map_err(|error| RunError::Start(error.to_string()))?;
         let grants = Arc::new(ConfiguredGrants::new(config.grants.read_table()));
         let identifier = Arc::new(self.authenticator(&grants, operator.devices.clone(), development));
+        identifier.add_certificate_check(Arc::new(LinkedCertificates::new(
+            cluster.clone(),
+            operations.clone(),
+        )));
         let streams = Streams::new(
             cluster.clone(),
             sealer.clone(),

@@ -8,7 +8,7 @@ pub use super::caller_limits::{
 use super::{AppState, api_key_auth};
 use axum::http::request::Parts;
 use conclave_cluster::model::Action;
-use conclave_identity::{AuthenticatedCaller, CallerAuthError, PreconditionGranularity};
+use conclave_identity::{AuthenticatedCaller, AuthzPreconditions, CallerAuthError, PreconditionGranularity};
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, Caller, OperationError};
 use conclave_types::grants::PrincipalKind;
@@ -22,18 +22,34 @@ pub async fn admit(
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let caller = admit_caller(app, parts, api, action).await?;
+    let connection = &RequestContext::of(&parts.extensions).connection;
+    let is_behind = connection.certificate.is_some()
+        && app.revocations.are_known(app.deadline()).now_or_never() != Some(true);
+    let mut caller = admit_caller(app, parts, api, action).await?;
+    if action == Action::Operate {
+        drop_certificate_preconditions(&mut caller);
+    }
     // A client certificate is accepted only if this node's revocation list is current. A sealed node is
     // exempt because it reads and changes nothing, unless it is merely waiting for the keyring.
-    let keyring = app.sealer.keyring();
-    if RequestContext::of(&parts.extensions)
-        .connection
-        .certificate
-        .is_some()
-        && keyring.map_or_else(|reason| reason.is_awaited(), |_| true)
-        && !app.revocations.are_known(app.deadline()).await
+    if is_behind
+        && app
+            .sealer
+            .keyring()
+            .map_or_else(|reason| reason.is_awaited(), |_| true)
     {
-        return Err(CallerAdmissionError::Limited(OperationError::NoMajority));
+        if !app.revocations.are_known(app.deadline()).await {
+            return Err(CallerAdmissionError::Limited(OperationError::NoMajority));
+        }
+        // The certificate was checked against the older state.
+        if caller.principal.kind().is_certificate()
+            && app
+                .identifier
+                .is_locked_out(connection, app.deadline())
+                .boxed()
+                .await
+        {
+            return Err(CallerAdmissionError::Unidentified);
+        }
     }
     // A key's mounts were resolved when it was admitted.
     if caller.principal.kind() == PrincipalKind::Key {
@@ -50,7 +66,8 @@ pub async fn admit_without_quorum(
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let caller = admit_caller(app, parts, api, action).await?;
+    let mut caller = admit_caller(app, parts, api, action).await?;
+    drop_certificate_preconditions(&mut caller);
     // The permissions of a device or key are stored in the cluster, and this request may run no command whose
     // preconditions would check them.
     if !caller.basis.is_empty() {
@@ -65,6 +82,14 @@ pub async fn admit_without_quorum(
         }
     }
     Ok(caller)
+}
+
+/// Preconditions need a quorum and the keys, which an operator may be trying to restore. This node's applied state decides
+/// instead, as it does for revoked certificates.
+fn drop_certificate_preconditions(caller: &mut Caller) {
+    if caller.principal.kind().is_certificate() {
+        caller.basis = AuthzPreconditions::default();
+    }
 }
 
 async fn admit_caller(

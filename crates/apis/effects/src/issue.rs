@@ -11,6 +11,7 @@ use crate::{
     commands::{ATTEMPTS_MAX, Applied, LeaseCommand, wait_applied},
     effect::{Origin, lease_id_text},
     engine::{TARGET_TIMEOUT, bounded, live_mount},
+    holder::END_DATE_WARNING,
     metric_definitions, pause, quota,
     snapshot::{Layout, Snapshot},
     undo::{self, Cleaner},
@@ -31,7 +32,7 @@ use conclave_vault::{
     engine_leases::check_token,
     envelope,
     errors::{VaultError, invalid},
-    times,
+    policies, times,
     tokens::{MountTtls, TtlSettings},
 };
 use futures::{FutureExt, future::BoxFuture};
@@ -330,6 +331,25 @@ impl<'a> PendingIssue<'a> {
         let lifetime = TtlSettings::for_lease(mount_ttls, (ttls.default, ttls.max), Duration::ZERO);
         let (ttl, warnings) = lifetime.ok_or_else(|| invalid("the maximum TTL is zero"))?;
         (self.ttl_ms, self.warnings) = (milliseconds(ttl), warnings);
+        if let Some(token) = &call.bearer.token {
+            let (route, now_ms) = (
+                (&call.address.namespace.path, &*call.address.path),
+                self.effect.started_ms,
+            );
+            let end = policies::access_end_ms(
+                &call.app,
+                &call.bearer.namespace,
+                &token.content,
+                route,
+                token.seen_ms,
+            );
+            if let Some(remaining_ms) = end.await?.map(|end_ms| end_ms.saturating_sub(now_ms))
+                && remaining_ms < self.ttl_ms
+            {
+                self.ttl_ms = remaining_ms;
+                self.warnings.push(END_DATE_WARNING.to_owned());
+            }
+        }
         let Some((token, ends_ms)) = call
             .bearer
             .token

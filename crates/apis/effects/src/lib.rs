@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `engine` | what a secrets engine provides |
 //! | `effect`, `credential` | the two stored forms |
+//! | `holder` | a credential's token, and its end date |
 //! | `snapshot` | reads effects, and decides whether their leases have ended |
 //! | `commands` | builds and proposes the steps that change them |
 //! | `issue`, `quota` | issuing, and the limit for each mount |
@@ -26,6 +27,7 @@ mod commands;
 mod credential;
 mod effect;
 mod engine;
+mod holder;
 mod issue;
 mod job;
 mod listing;
@@ -42,6 +44,7 @@ mod undo;
 pub use credential::{Credential, FoundCredential};
 pub use effect::{Effect, EffectEnd, EndReason};
 pub use engine::{EffectEngine, EffectScope, Failure, Ttls, UndoOutcome};
+pub use holder::Holder;
 pub use issue::{Creation, IssuedLease, NewEffect, issue, issue_without_effect};
 pub use job::clean_up_task;
 pub use listing::{

@@ -4,6 +4,7 @@ use crate::{
     EffectScope, FoundCredential, IssuedLease,
     commands::{ATTEMPTS_MAX, LeaseCommand},
     engine::bounded,
+    holder::{END_DATE_WARNING, Holder},
     issue::{EXPIRY_MARGIN_MS, milliseconds},
     pause,
     snapshot::StoredEffect,
@@ -16,6 +17,7 @@ use conclave_vault::{
     times,
     tokens::{MountTtls, TtlSettings},
 };
+use futures::FutureExt;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -65,6 +67,13 @@ impl FoundCredential {
             let mount_ttls = MountTtls::from_config(&scope.mount.mount.config);
             (ttl, warnings) = TtlSettings::for_lease(mount_ttls, (requested_ttl, ttls.max), age)
                 .ok_or_else(|| invalid("past the max TTL, cannot renew"))?;
+            let holder = Holder::find(call, lease).boxed().await?;
+            if let Some(end_ms) = holder.and_then(|holder| holder.access_end_ms)
+                && end_ms < now_ms.saturating_add(milliseconds(ttl))
+            {
+                ttl = Duration::from_millis(end_ms.saturating_sub(now_ms));
+                warnings.push(END_DATE_WARNING.to_owned());
+            }
             let ends_ms = now_ms
                 .saturating_add(milliseconds(ttl))
                 .min(lease.last_ms.unwrap_or(u64::MAX));

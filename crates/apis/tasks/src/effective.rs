@@ -10,6 +10,7 @@ use conclave_proto::tasks::{
         ACCESS_PATH, AccessChanges, AccessQuery, CHANGES_PATH, ChangeQuery, EffectiveAccess, RoleQuery,
         TokenQuery,
     },
+    own_entity_alias,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -99,7 +100,7 @@ pub(crate) fn role_query(path: &str, role: Option<&Value>) -> RoleQuery {
             if is_shared {
                 user
             } else {
-                format!("app:{name}:{user}")
+                own_entity_alias(name, &user)
             }
         };
         query.aliases = users.into_iter().map(alias).collect();

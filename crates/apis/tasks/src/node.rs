@@ -1,6 +1,7 @@
 //! The interface between a task and the node that runs it.
 
 use crate::TaskError;
+use conclave_proto::cluster_settings::CLUSTER_SETTINGS;
 use conclave_vault_client::{Reason, Response};
 use futures::future::BoxFuture;
 use http::{Method, StatusCode};
@@ -51,7 +52,7 @@ pub struct Facts {
 impl Facts {
     /// Whether every node keeps the settings that 0.4 does not know.
     pub(crate) fn has_version_15(&self) -> bool {
-        self.state_machine_version >= 15
+        self.state_machine_version >= CLUSTER_SETTINGS
     }
 
     pub(crate) fn require_version_15(&self, feature: &str) -> Result<(), TaskError> {

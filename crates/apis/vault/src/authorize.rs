@@ -163,6 +163,12 @@ impl Bearer {
         self.namespace.is_root() && self.acl().is_none_or(allows_audit)
     }
 
+    /// Whether the token has `operate`.
+    pub(crate) fn may_operate(&self) -> bool {
+        let allows = |acl: &Acl| acl.allows_by_exact_rule(native_tokens::OPERATE_PATH, Operation::Update);
+        self.namespace.is_root() && self.acl().is_none_or(allows)
+    }
+
     /// Whether a `deny` applies to the KV path that lists this directory, or that describes this secret, of the request's mount.
     pub fn has_metadata_deny(&self, name: &str) -> bool {
         let (Some(acl), Some(request)) = (&self.acl, &self.request) else {
@@ -262,8 +268,7 @@ pub(super) async fn authorize_request(
         };
         return Ok((bearer, permission.limit));
     };
-    // The preflight requests of clients spend no use.
-    if token.uses_left.is_some() && !route_operation.options.allows_any_token {
+    if token.uses_left.is_some() && !route_operation.options.is_preflight {
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
         if route_operation.options.is_unaudited {
             let subject = question.subject();

@@ -93,6 +93,8 @@ pub struct RouteOptions {
     pub list_requires_sudo: bool,
     /// Any token is allowed, and the handler filters the response by its policies.
     pub allows_any_token: bool,
+    /// It spends no use of a token, because clients send it in addition to the request that the user asked for.
+    pub is_preflight: bool,
     /// The existence check. A write to something that does not exist needs `create` instead of `update`.
     pub existence_check: Option<ExistenceCheck>,
     /// The handler proposes no command whose preconditions would catch stale permissions, so authorization
@@ -136,6 +138,7 @@ impl RouteOptions {
         requires_root: false,
         list_requires_sudo: false,
         allows_any_token: false,
+        is_preflight: false,
         existence_check: None,
         is_unaudited: false,
         has_file_body: false,
@@ -170,7 +173,12 @@ impl RouteOptions {
     };
     pub const ANY_TOKEN: Self = Self {
         allows_any_token: true,
+        is_preflight: true,
         ..Self::UNAUDITED
+    };
+    pub const ANY_TOKEN_SPENDING_A_USE: Self = Self {
+        is_preflight: false,
+        ..Self::ANY_TOKEN
     };
     pub const OPTIONAL_TOKEN: Self = Self {
         callers: AllowedCallers::WithOrWithoutToken,

@@ -2,7 +2,7 @@
 
 use super::{readable_name, role::Role, template::Template};
 use conclave_identity::jwt::{Claims, as_list};
-use conclave_proto::tasks::OWN_ENTITY_KEY;
+use conclave_proto::tasks::{OWN_ENTITY_KEY, own_entity_alias};
 use conclave_vault::{
     errors::{VaultError, invalid},
     logins::{AuthResult, ProviderAccount},
@@ -61,7 +61,7 @@ pub(super) fn map_claims(
     Ok(AuthResult {
         // Several applications can have one user claim, such as a repository.
         alias: match role.parameters.alias_metadata.contains_key(OWN_ENTITY_KEY) {
-            true => format!("app:{name}:{user}"),
+            true => own_entity_alias(name, user),
             false => user.to_owned(),
         },
         // The role's user claim decides who is the same person.

@@ -5,7 +5,7 @@
 use super::role::Role;
 use conclave_identity::jwt::Claims;
 use conclave_proto::tasks::{APP_KEY, GROUPS_KEY, READABLE_NAME_KEY};
-use conclave_types::name::is_format_character;
+use conclave_types::name::is_invisible;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -55,8 +55,7 @@ fn is_email_verified(claims: &Claims) -> Option<bool> {
 
 /// Invisible characters would let two names look alike.
 fn is_visible(name: &str) -> bool {
-    !name.is_empty()
-        && !name.contains(|character: char| character.is_control() || is_format_character(character))
+    !name.is_empty() && !name.contains(is_invisible)
 }
 
 /// Whether a login may lack the groups claim. Most providers omit it for a person without groups.

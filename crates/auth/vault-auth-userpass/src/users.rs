@@ -45,7 +45,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             RouteSpec::new("Changes the password with which the caller logged in.")
                 .write(Put, change_own_password)
                 .fields(&[CURRENT_PASSWORD, PASSWORD])
-                .with_options(RouteOptions::ANY_TOKEN),
+                .with_options(RouteOptions::ANY_TOKEN_SPENDING_A_USE),
         ),
         (
             "/userpass/users/{name}/policies",
@@ -176,18 +176,7 @@ async fn write_password(call: Call, name: PathParameter, body: Body) -> Result<A
 }
 
 /// Needs no policy, but the current password, so that a stolen token does not become a lasting login.
-async fn change_own_password(
-    mut call: Call,
-    name: PathParameter,
-    body: Body,
-) -> Result<ApiResponse, VaultError> {
-    // The router spends no use of a token on a route that allows any token.
-    if let Some(token) = &call.bearer.token
-        && token.uses_left.is_some()
-    {
-        call.caller.basis = std::mem::take(&mut call.caller.basis).spending(token.id);
-        call.audit_lookup("a change of the caller's password").await?;
-    }
+async fn change_own_password(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, address) = (name_from_path(&name)?, &call.address);
     let login = call
         .bearer

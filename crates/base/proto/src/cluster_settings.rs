@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv6Addr};
 
+/// The state machine version that follows that of release 0.4, for crates that cannot depend on the state machine.
+pub const CLUSTER_SETTINGS: u32 = 15;
+
 const HOST_BYTES_MAX: usize = 253;
 
 /// What anyone who reaches a node may know about its cluster.

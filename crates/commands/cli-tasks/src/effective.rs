@@ -1,7 +1,7 @@
 //! Prints effective access, and who gains and who loses what by a change.
 
 use conclave_cli_connection::vault::VaultSession;
-use conclave_cli_io::output::escape_invisible;
+use conclave_cli_io::output::{Format, escape_invisible, print_stderr};
 use conclave_proto::tasks::effective::{
     AccessChange, AccessChanges, CHANGES_PATH, ChangeQuery, EffectiveAccess, EffectiveRow,
 };
@@ -9,6 +9,7 @@ use conclave_proto::tasks::{Access, AccessLevel};
 use conclave_vault_client::{Reason, VaultRequest};
 use serde_json::json;
 
+pub(crate) const WIDENS: &str = "widens access, because a rule that restricts it no longer applies";
 const NAMES_MAX: usize = 20;
 const COLUMN_WIDTH_MAX: usize = 48;
 
@@ -33,16 +34,23 @@ pub async fn preview(session: &VaultSession, query: &ChangeQuery) -> AccessChang
 /// Call it with the result of a dry run, before making the change.
 pub fn warn_of_widening(session: &VaultSession, changes: Option<&AccessChanges>) {
     let changes = changes.into_iter().flat_map(|changes| &changes.changes);
+    let mut clauses = Vec::new();
     for change in changes.filter(|change| change.widens) {
         let gains = change.gains.iter().filter(|row| !row.operations.is_empty());
         let gains: Vec<String> = gains
             .map(|row| format!("{} ({})", row.name, row.operations.join(", ")))
             .collect();
-        session.warn(&format!(
-            "this widens access, because a rule that restricts it no longer applies: {} would gain {}",
-            holders(change),
-            gains.join(", ")
-        ));
+        clauses.push(format!("{} would gain {}", holders(change), gains.join(", ")));
+    }
+    if !clauses.is_empty() {
+        session.warn(&format!("this {WIDENS}: {}", clauses.join("; ")));
+    }
+}
+
+/// Prints gains and losses for a command whose standard output is fixed.
+pub fn note_changes(changes: &AccessChanges, format: Format) {
+    if format == Format::Text && !(changes.changes.is_empty() && changes.unknown.is_empty()) {
+        print_stderr(&changes_text(Some(changes), false));
     }
 }
 
@@ -110,9 +118,6 @@ pub fn changes_text(changes: Option<&AccessChanges>, is_dry_run: bool) -> String
     };
     let mut lines = Vec::new();
     for change in &changes.changes {
-        if change.widens {
-            lines.push("This widens access, because a rule that restricts it no longer applies.".to_owned());
-        }
         for (verb, rows) in [(gain, &change.gains), (lose, &change.loses)] {
             if !rows.is_empty() {
                 lines.push(format!("{} {verb}:", holders(change)));

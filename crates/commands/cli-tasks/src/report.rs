@@ -1,6 +1,6 @@
 //! Sends a task to a node, and prints what it did.
 
-use crate::effective::changes_text;
+use crate::effective::{WIDENS, changes_text};
 use conclave_cli_connection::vault::VaultSession;
 use conclave_cli_io::{
     CliError,
@@ -110,6 +110,10 @@ pub fn print_result(
         let mut paragraphs = [vec![steps, changes_text(changes, report.dry_run)], paragraphs].concat();
         if changes.is_some_and(|changes| changes.widens()) {
             paragraphs.swap(0, 1);
+            // A real run has warned of it before the change.
+            if report.dry_run {
+                paragraphs[0].insert_str(0, &format!("This {WIDENS}.\n"));
+            }
         }
         if report.dry_run {
             paragraphs.push("This was a dry run. Nothing was changed.".to_owned());

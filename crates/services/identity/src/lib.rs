@@ -20,6 +20,7 @@ mod authz_preconditions;
 mod caller;
 mod cert_roles;
 mod certificate;
+mod certificate_check;
 mod client_verifier;
 mod crud;
 mod decision;
@@ -41,6 +42,7 @@ pub use authz_preconditions::{
 pub use caller::{ApiKind, Caller};
 pub use cert_roles::{CHAIN_MAX, CertRoleLookup, RoleTrustStore, check_validity_and_usage, is_ca};
 pub use certificate::ClientCertificate;
+pub use certificate_check::CertificateCheck;
 pub use client_verifier::ClientVerifier;
 pub use crud::{CrudConfigError, CrudSettings, Provider};
 pub use decision::{Decision, Effect};
@@ -57,7 +59,7 @@ use conclave_types::grants::{ConfiguredGrants, Grants, Principal};
 use rustls_pki_types::CertificateDer;
 use std::{
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, PoisonError, RwLock},
     time::{Duration, Instant, SystemTime},
 };
 use tokio::{
@@ -99,6 +101,9 @@ pub enum CallerAuthError {
     /// The certificate was revoked while its connection was open.
     #[error("the client certificate was revoked")]
     CertificateRevoked,
+    /// The certificate is linked to a disabled entity.
+    #[error("the client certificate belongs to a disabled person")]
+    CertificateLockedOut,
     /// Only a role of the cert auth method trusts the certificate.
     #[error(
         "the client certificate was not issued by a client CA (`tls.client_authority`), so it is valid \
@@ -146,6 +151,7 @@ impl CallerAuthError {
             Self::BehindProxy => "behind_proxy",
             Self::TokenUnknown => "token_unknown",
             Self::CertificateRevoked => "certificate_revoked",
+            Self::CertificateLockedOut => "certificate_locked_out",
             Self::CertificateExpired => "certificate_expired",
             Self::CertificateOfRole => "certificate_of_role",
             Self::TooManyWaiting => "too_many_waiting",
@@ -169,6 +175,7 @@ pub struct Authenticator {
     development: DevelopmentMode,
     providers: jwt::ProviderCache,
     devices: Option<Arc<dyn DeviceRegistry>>,
+    certificate_checks: RwLock<Arc<[Arc<dyn CertificateCheck>]>>,
 }
 
 /// A connection's addresses and client certificate, and its cached tailnet identity.
@@ -226,6 +233,7 @@ impl Authenticator {
             development,
             providers: jwt::ProviderCache::default(),
             devices: None,
+            certificate_checks: RwLock::default(),
         }
     }
 
@@ -235,6 +243,15 @@ impl Authenticator {
             devices: Some(devices),
             ..self
         }
+    }
+
+    /// Adds a check that client certificates must pass.
+    pub fn add_certificate_check(&self, check: Arc<dyn CertificateCheck>) {
+        let mut checks = self
+            .certificate_checks
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        *checks = checks.iter().cloned().chain([check]).collect();
     }
 
     /// Whether this is a development cluster, in which every local process has all permissions.
@@ -261,7 +278,11 @@ impl Authenticator {
     ) -> Result<AuthenticatedCaller, CallerAuthError> {
         let certificate = connection.certificate.as_ref();
         let Some(device) = certificate.and_then(|certificate| certificate.device.clone()) else {
-            return Ok(self.identify(connection).await?.into());
+            let mut caller = AuthenticatedCaller::from(self.identify(connection).await?);
+            if certificate.is_some() {
+                caller.basis = self.run_certificate_checks(connection, deadline).await?;
+            }
+            return Ok(caller);
         };
         certificate.map_or(Ok(()), |certificate| self.check_certificate(certificate))?;
         let devices = self.devices.as_ref().ok_or(CallerAuthError::DeviceUnknown)?;
@@ -269,6 +290,32 @@ impl Authenticator {
             .recognise(device, connection.remote.ip(), deadline)
             .await?;
         caller.ok_or(CallerAuthError::DeviceUnknown)
+    }
+
+    /// Whether the connection has a client certificate that fails a [`CertificateCheck`].
+    pub async fn is_locked_out(&self, connection: &ConnectionIdentity, deadline: Deadline) -> bool {
+        connection
+            .certificate
+            .as_ref()
+            .is_some_and(|certificate| !certificate.is_device())
+            && self.run_certificate_checks(connection, deadline).await.is_err()
+    }
+
+    async fn run_certificate_checks(
+        &self,
+        connection: &ConnectionIdentity,
+        deadline: Deadline,
+    ) -> Result<AuthzPreconditions, CallerAuthError> {
+        let checks = self
+            .certificate_checks
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let mut basis = AuthzPreconditions::default();
+        for check in checks.iter() {
+            basis = check.check(connection, basis, deadline).await?;
+        }
+        Ok(basis)
     }
 
     fn check_certificate(&self, certificate: &ClientCertificate) -> Result<(), CallerAuthError> {

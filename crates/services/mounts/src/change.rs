@@ -16,7 +16,7 @@ use conclave_cluster::{
 use conclave_leases::{Anchor, LeaseIdentifiers, NewLease};
 use conclave_operations::operations::{Caller, OperationError};
 use conclave_types::reason::Reason;
-use conclave_types::{audit_details, name::is_format_character};
+use conclave_types::{audit_details, name::is_invisible};
 use tokio::time::Instant;
 
 /// Reserved paths. No secrets engine can be mounted below them, and their built-in mounts cannot be removed.
@@ -351,10 +351,7 @@ fn check_path(path: &str) -> Result<(), OperationError> {
     if path.len() > PATH_BYTES_MAX {
         return Err(invalid(format!("path has more than {PATH_BYTES_MAX} bytes")));
     }
-    if path
-        .chars()
-        .any(|character| character.is_control() || is_format_character(character))
-    {
+    if path.chars().any(is_invisible) {
         return Err(invalid("path cannot contain non-printable characters"));
     }
     if parts.split('/').any(|part| part.trim() != part) {

@@ -9,7 +9,7 @@ use super::{
 };
 use conclave_catalog::registry::Draft;
 use conclave_operations::operations::{Caller, OperationError};
-use conclave_types::name::{NamespacePath, is_format_character};
+use conclave_types::name::{NamespacePath, is_invisible};
 use tokio::time::Instant;
 
 /// Names that have a special meaning in paths or exist in every namespace.
@@ -160,7 +160,7 @@ fn check_name(name: &str) -> Result<(), OperationError> {
     if name.contains(['+', '*']) {
         return refuse("contains wildcard characters that cannot be used in a namespace name");
     }
-    if name.contains(|character: char| character.is_control() || is_format_character(character)) {
+    if name.contains(is_invisible) {
         return refuse("contains unicode characters that cannot be used in a namespace name");
     }
     Ok(())

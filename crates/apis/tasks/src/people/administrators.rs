@@ -148,7 +148,7 @@ impl Search<'_> {
         }
         for token in self.tokens(vec![("policy", "root".to_owned())]).await? {
             let is_lasting = token.expire_time.is_none() && token.num_uses == 0 && token.orphan;
-            // Whoever has the entity may have been offboarded before.
+            // The entity's person may have been offboarded before.
             let is_personal = token.identity.chain().any(|link| link.entity_id.is_some());
             let is_lost =
                 self.departure.is_theirs(&token.identity) || self.departure.revokes("token", &token.accessor);

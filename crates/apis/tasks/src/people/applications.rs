@@ -1,4 +1,4 @@
-//! `applications/list` and `applications/show`: the roles with which applications log in, whoever created them.
+//! `applications/list` and `applications/show`: the roles with which applications log in, however they were created.
 
 use super::{
     Running, activity,

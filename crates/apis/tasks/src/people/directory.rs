@@ -199,11 +199,20 @@ impl Account {
         Ok(())
     }
 
-    pub(super) fn is_caller(&self, api: &Api) -> bool {
-        api.facts()
-            .entity_id
-            .as_ref()
-            .is_some_and(|id| self.entity_ids.contains(id))
+    pub(super) fn is_caller(&self, inquiry: &Inquiry) -> bool {
+        let entity_id = inquiry.api.facts().entity_id.as_ref();
+        entity_id.is_some_and(|id| self.entity_ids.contains(id))
+            || self
+                .certificates()
+                .any(|principal| is_behind_caller(inquiry, principal))
+    }
+
+    /// The principals of their linked certificates.
+    pub(super) fn certificates(&self) -> impl Iterator<Item = &String> {
+        self.duplicates
+            .iter()
+            .chain([self])
+            .flat_map(|account| &account.person.certificate_principals)
     }
 
     pub(super) fn has_login_at(&self, accessor: &str) -> bool {
@@ -257,6 +266,18 @@ impl Account {
         }
         principals
     }
+}
+
+/// Whether the caller's token comes from this certificate, without a login in between.
+pub(super) fn is_behind_caller(inquiry: &Inquiry, principal: &str) -> bool {
+    let chain = inquiry
+        .caller
+        .identity
+        .iter()
+        .flat_map(|identity| identity.chain());
+    chain
+        .take_while(|link| link.entity_id.is_none())
+        .any(|link| link.principal.as_deref() == Some(principal))
 }
 
 pub(super) fn former_entities(alias: &Alias) -> BTreeSet<&str> {

@@ -115,6 +115,10 @@ impl Holdings {
             } else {
                 inquiry.note(SUBJECT, &format!("only {READS_MAX} were read"));
             }
+            let provider_group = group
+                .as_ref()
+                .map(|group| group.alias.name.clone())
+                .filter(|name| !name.is_empty());
             if let Some(group) = &group {
                 self.add(group.policies.clone(), &format!("group {}", group.name));
             }
@@ -123,6 +127,7 @@ impl Holdings {
                 name: group.as_ref().map(|group| group.name.clone()),
                 is_external: group.is_some_and(|group| group.kind == "external"),
                 is_inherited,
+                provider_group,
                 ..Membership::default()
             });
         }

@@ -11,13 +11,14 @@ use super::{
 use crate::{Api, TaskError, effective, permissions::Permissions, sso::ldap::check};
 use conclave_proto::{
     kinds::AuthKind,
+    messages::ErrorCode,
     tasks::{
-        APP_KEY, StepOutcome, TaskReport,
+        APP_KEY, OPERATE_PATH, StepOutcome, TaskReport,
         effective::ChangeQuery,
         people::{LinkRequest, LinkResult, is_record_name},
     },
 };
-use conclave_types::grants::{Principal, PrincipalKind};
+use conclave_types::grants::Principal;
 use futures::FutureExt;
 use serde_json::{Value, json};
 
@@ -57,8 +58,7 @@ pub fn unlink(api: Api, request: LinkRequest) -> Running<LinkResult> {
 }
 
 pub(super) fn is_certificate(text: &str) -> bool {
-    use PrincipalKind::{Cn, Dns, Email, Uri};
-    let has_kind = |principal: Principal| matches!(principal.kind(), Cn | Dns | Email | Uri);
+    let has_kind = |principal: Principal| principal.kind().is_certificate();
     // The audit log would take a `*` for a pattern.
     !text.contains('*') && text.parse().is_ok_and(has_kind)
 }
@@ -96,6 +96,20 @@ impl Linking {
             (true, true) => return Ok(()),
             (false, false) => return Err(self.not_linked()),
             (false, true) => principals.retain(|principal| *principal != self.login),
+            (true, false) if !self.inquiry.caller.can_operate => {
+                let message = format!(
+                    "a link can lock a certificate out of the whole cluster, so it needs `update` on {OPERATE_PATH} in the root namespace"
+                );
+                return Err(TaskError::new(ErrorCode::Denied, message));
+            }
+            (true, false)
+                if self.account.person.is_disabled
+                    && directory::is_behind_caller(&self.inquiry, &self.login) =>
+            {
+                return Err(TaskError::conflict(
+                    "the person is disabled, so that would lock out your own certificate",
+                ));
+            }
             (true, false) => {
                 let lookup = json!({ "certificate_principal": self.login });
                 if let Some(owner) = directory::look_up(&self.inquiry.api, &lookup).await? {
@@ -108,8 +122,13 @@ impl Linking {
                 principals.push(self.login.clone());
             }
         }
-        let warning = "A certificate's link decides what an offboarding covers. Only the grants file decides what it may do.";
-        self.report.warnings.push(warning.to_owned());
+        let (name, login) = (&self.account.person.name, &self.login);
+        self.report.warnings.push(match (is_linked, self.account.person.is_disabled) {
+(true, false) => format!("{login} keeps its grants and gains none. Disabling or offboarding {name} will lock it out."),
+(true, true) => format!("{name} is disabled, so this locks out {login} too. Repeat `conclave user offboard` to cover it."),
+(false, true) => format!("This widens access: {login} is locked out with {name}, and gets its grants back."),
+(false, false) => format!("{login} keeps its grants. Offboarding {name} will no longer lock it out."),
+});
         self.prepare(&self.account.entity_path()).await?;
         self.write(
             "entity",
@@ -139,7 +158,7 @@ impl Linking {
             ));
         }
         self.report.warnings.push(format!(
-            "A link shares access: whoever logs in as {other_name} gets the teams, groups and entity policies of {name}, and the reverse."
+            "A link shares access: anyone who logs in as {other_name} gets the teams, groups and entity policies of {name}, and the reverse."
         ));
         if let [login] = &other.person.logins[..]
             && !other.person.has_entity()
@@ -195,10 +214,14 @@ impl Linking {
         check_removable(&self.inquiry, &self.account).await?;
         self.report.warnings.push(format!(
             "All tokens of {0} are revoked. {0} keeps the entity's policies and the teams and groups that name them, even those \
-             that came with this login. Those no longer grant or deny anything to the login, nor do its provider's groups to {0}, \
-             so either can gain access.",
+             that came with this login.",
             person.name
         ));
+        let query = ChangeQuery {
+            unlink: Some(alias.id.clone()),
+            ..ChangeQuery::default()
+        };
+        self.report.access_changes = Some(effective::changes(api, &query).await);
         let creation = step("entity", ENTITY_PATH, StepOutcome::Created);
         let (steps, update) = (
             &mut self.report.steps,
@@ -343,7 +366,7 @@ fn check_compatible(account: &Account, other: &Account) -> Result<(), TaskError>
 
 /// Fails if taking access from this person could interrupt the task, or leave no administrator.
 pub(super) async fn check_removable(inquiry: &Inquiry, account: &Account) -> Result<(), TaskError> {
-    if account.is_caller(&inquiry.api) {
+    if account.is_caller(inquiry) {
         return Err(TaskError::conflict(
             "that would end your own tokens; ask another administrator",
         ));

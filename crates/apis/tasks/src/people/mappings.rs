@@ -120,7 +120,7 @@ pub(super) async fn remaining(
         let mapping = inquiry.tolerate(&format!("The user mappings of {}", mount.path), mapping)?;
         if mapping.flatten().is_some() {
             let advice = format!(
-                "It applies to whoever has this name. Remove it with `conclave auth unmap {} --user {} --namespace {}`.",
+                "It applies to any account with this name. Remove it with `conclave auth unmap {} --user {} --namespace {}`.",
                 shell_word(&mount.path),
                 shell_word(name),
                 shell_word(if mount.namespace.is_empty() {

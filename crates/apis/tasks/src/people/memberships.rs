@@ -105,6 +105,7 @@ async fn add_pending(
                 is_external: true,
                 state: MembershipState::Pending,
                 provider: Some(login.mount.clone()),
+                provider_group: Some(group.alias.name),
                 ..Membership::default()
             });
         }

@@ -1,14 +1,14 @@
 //! `people/offboard` and `people/enable`.
 //!
-//! The entity is disabled first. From then on every node denies its logins and tokens, so the later steps are no race, and
-//! repeating the task finishes them. A login that overlaps the disabling can still store a token. That token is denied too,
+//! The entity is disabled first. From then on every node denies its logins, tokens and linked certificates, so the later steps are no
+//! race, and repeating the task finishes them. A login that overlaps the disabling can still store a token. That token is denied too,
 //! and `enable` revokes it.
 
 use super::{
     Running,
     administrators::{Cover, Departure},
     created::{self, CreatedCredential, Inventory},
-    details::audit_selection,
+    details::{audit_selection, audit_selections},
     directory::{self, Account},
     exposure,
     inquiry::Inquiry,
@@ -34,7 +34,7 @@ pub fn offboard(api: Api, request: OffboardRequest) -> Running<OffboardResult> {
         let inquiry = Inquiry::begin(api).await?;
         let mut account = directory::resolve_target(&inquiry, &request.person, request.dry_run).await?;
         account.include_duplicates(&inquiry).await?;
-        if account.is_caller(&inquiry.api) {
+        if account.is_caller(&inquiry) {
             return Err(TaskError::conflict(
                 "you cannot offboard yourself, because the task would lose its permissions halfway; ask another administrator",
             ));
@@ -153,7 +153,15 @@ async fn lock_out(
     }
     account.person.is_disabled = true;
     set_duplicates_disabled(api, account, true, false, steps).await?;
-    tokens::sweep(api, &Holder::of_account(account), steps).await
+    let holder = Holder::of_account(account);
+    let mut count = tokens::sweep(api, &holder, steps).await?;
+    if !api.namespace().is_empty() && account.certificates().next().is_some() {
+        let sweep = tokens::sweep(&api.in_namespace(""), &holder, steps).await;
+        count += inquiry
+            .tolerate("Root tokens from their certificates", sweep)?
+            .unwrap_or(0);
+    }
+    Ok(count)
 }
 
 /// Finds what is left, and revokes the confirmed credentials.
@@ -176,6 +184,9 @@ async fn finish(
         report.warnings.push(format!(
             "This includes {name}, which is the same account under another name."
         ));
+    }
+    for principal in account.certificates() {
+        report.warnings.push(format!("This locks out every client certificate for {principal}, and revokes the root tokens created with one."));
     }
     for id in account.aliases.values().flat_map(directory::former_entities) {
         if id != account.person.id {
@@ -278,6 +289,11 @@ async fn finish(
         open_questions,
         rotate: rows.map(|rows| exposure::checklist(inquiry, &rows)),
         exposure_identity: audit_selection(account).identity.unwrap_or_default(),
+        other_exposure_identities: audit_selections(account)
+            .into_iter()
+            .skip(1)
+            .filter_map(|selection| selection.identity)
+            .collect(),
         unknown: inquiry.unknown(),
     })
 }

@@ -58,15 +58,19 @@ pub(super) async fn find(
         "It has grants on {}. Remove them from every node's grants file and reload, or revoke the certificate with `conclave tls revoke`.",
         list.node
     );
-    for principal in list.grants.into_keys() {
-        if account.person.certificate_principals.contains(&principal) {
-            inquiry.note(
-                &format!("What they read with {principal} from now on"),
-                "it still has grants",
-            );
+    for (principal, rules) in list.grants {
+        if account.certificates().all(|linked| *linked != principal) {
+            remaining.push(item(RemainingKind::Grant, &principal, &advice));
+            principals.insert(principal);
+        } else if rules
+            .iter()
+            .flat_map(|rule| &rule.action)
+            .any(|action| action == "operate")
+        {
+            let advice =
+                format!("A sealed node cannot read links, so it still accepts this operator. {advice}");
+            remaining.push(item(RemainingKind::Grant, &principal, &advice));
         }
-        remaining.push(item(RemainingKind::Grant, &principal, &advice));
-        principals.insert(principal);
     }
     open.extend(questions::about_principals(inquiry, account, principals).await);
     open.extend(questions::about_share_links(inquiry, account).await?);

@@ -70,6 +70,8 @@ pub(super) struct Holder {
     entity_ids: Vec<String>,
     /// Userpass users, each as `ACCESSOR/NAME`.
     user_ids: Vec<String>,
+    /// The principals of linked certificates.
+    certificates: Vec<String>,
 }
 
 impl Token {
@@ -86,6 +88,17 @@ impl Token {
     /// Whether it stands in for a certificate during one command.
     pub(super) fn is_temporary(&self) -> bool {
         self.path == "auth/token/temporary"
+    }
+
+    /// The principal that exchanged its own credential for this root token.
+    fn root_creator(&self) -> Option<&String> {
+        let is_exchanged = self.is_temporary() || self.path == "auth/token/root";
+        self.identity
+            .created_by
+            .as_ref()
+            .filter(|_| is_exchanged)?
+            .principal
+            .as_ref()
     }
 
     pub(super) fn to_credential(&self, kind: CredentialKind) -> Credential {
@@ -114,6 +127,7 @@ impl Holder {
         Self {
             entity_ids: account.entity_ids.clone(),
             user_ids: account.user_ids(),
+            certificates: account.certificates().cloned().collect(),
         }
     }
 
@@ -129,6 +143,7 @@ impl Holder {
         let entities = self.entity_ids.iter().map(|id| ("entity_id", id.clone()));
         entities
             .chain(self.user_ids.iter().map(|id| ("role", id.clone())))
+            .chain(self.certificates.iter().map(|name| ("creator", name.clone())))
             .collect()
     }
 
@@ -142,7 +157,11 @@ impl Holder {
     }
 
     fn has(&self, token: &Token) -> bool {
-        self.entity_ids.contains(&token.entity_id) || self.is(&token.identity)
+        self.entity_ids.contains(&token.entity_id)
+            || self.is(&token.identity)
+            || token
+                .root_creator()
+                .is_some_and(|name| self.certificates.contains(name))
     }
 
     /// Separates their own tokens, with all descendants, from the others.

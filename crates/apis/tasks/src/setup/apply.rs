@@ -236,6 +236,7 @@ impl Changes {
             let edited_role = self
                 .edited_paths
                 .first()
+                .filter(|_| setup.kind == SetupKind::App)
                 .and_then(|path| path.strip_prefix("auth/")?.rsplit_once("/role/"));
             match edited_role {
                 None => writer.revoke_tokens(true).await?,

@@ -27,6 +27,7 @@ const ITEMS_MAX: usize = 300;
 const AWAITED_REVOCATIONS_MAX: usize = 20;
 
 /// The paths of rules that some members or an application no longer have.
+#[derive(Default)]
 pub(super) struct LostAccess {
     pub(super) paths: BTreeSet<String>,
     /// Warnings about paths that may be missing.
@@ -35,6 +36,19 @@ pub(super) struct LostAccess {
     pub(super) member_ids: Option<BTreeSet<String>>,
     /// Whether tokens that have the setup's policy themselves lose the paths too.
     pub(super) includes_policy_holders: bool,
+    /// Whether leases are only listed or cut to an end date, and nothing else is examined.
+    pub(super) is_review: bool,
+}
+
+impl LostAccess {
+    /// A review of all leases. It also finds what an interrupted removal left, whose paths the settings no longer have.
+    pub(super) fn review() -> Self {
+        Self {
+            paths: ["*".to_owned()].into(),
+            is_review: true,
+            ..Self::default()
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +81,7 @@ struct HeldLeases {
 struct HeldLease {
     id: String,
     is_entitled: Option<bool>,
+    entitled_for_s: Option<u64>,
     entity_id: Option<String>,
     #[serde(default)]
     policies: Vec<String>,
@@ -126,8 +141,11 @@ pub(super) async fn revoke_or_list(
 impl Sweep<'_> {
     async fn run(&mut self) -> Result<(), TaskError> {
         for issuer in self.issuers().await? {
+            if self.loss.is_review && !matches!(issuer.product, Product::Lease(_)) {
+                continue;
+            }
             let source = issuer.describe();
-            if issuer.kind == EngineKind::Aws {
+            if issuer.kind == EngineKind::Aws && !self.loss.is_review {
                 self.warn(format!(
                     "any STS credentials from {source} remain valid until they expire, also without a lease"
                 ));
@@ -232,6 +250,14 @@ impl Sweep<'_> {
         let (mut remaining, mut awaited) = (Vec::new(), 0);
         let (pattern, dry_run) = (format!("{directory}/{}/*", issuer.role), self.report.dry_run);
         for lease in page.leases {
+            if self.loss.is_review {
+                match lease.entitled_for_s {
+                    Some(seconds) => self.shorten(&api, lease.id, seconds).await,
+                    None if lease.is_entitled == Some(false) => remaining.push(lease.id),
+                    None => {}
+                }
+                continue;
+            }
             // A holder is unknown only if it is from above the caller's namespace, where the removal does not apply.
             if !matches_glob(&pattern, &lease.id) || (!dry_run && lease.is_entitled != Some(false)) {
                 continue;
@@ -284,6 +310,23 @@ impl Sweep<'_> {
             return Err(TaskError::invalid("there are too many to check"));
         }
         Ok(())
+    }
+
+    async fn shorten(&mut self, api: &Api, id: String, seconds: u64) {
+        // An increment of 0 would mean the role's TTL.
+        let request = json!({ "lease_id": id, "increment": seconds.max(1) });
+        match api.write("sys/leases/renew", &request).await {
+            Ok(_) => self.report.steps.push(Step {
+                kind: "lease".to_owned(),
+                path: id,
+                outcome: StepOutcome::Updated,
+                data: None,
+            }),
+            Err(error) => self.warn(format!(
+                "the lease {id} outlasts its holder's end date: {}",
+                error.message
+            )),
+        }
     }
 
     async fn list_certificates(&mut self, issuer: &Issuer) -> Result<(), TaskError> {
@@ -344,7 +387,7 @@ impl Sweep<'_> {
 
     /// Whether an entity is one of the members, or in one of the groups. `None` if that is unknown.
     async fn is_affected(&mut self, entity_id: Option<&str>) -> Option<bool> {
-        let (Some(id), SetupKind::Team) = (entity_id, self.setup.kind) else {
+        let (Some(id), SetupKind::Team | SetupKind::Sso) = (entity_id, self.setup.kind) else {
             return Some(false);
         };
         let member_ids = self.loss.member_ids.as_ref()?;

@@ -4,7 +4,8 @@
 use super::{
     SetupKind, SetupName,
     apply::{Change, Changes},
-    issued, moved,
+    issued::{self, LostAccess},
+    moved,
     objects::{self, ExistingObject, OwnedObject, SharedObject},
     preview,
     record::{Phase, Record, StoredPolicy},
@@ -84,6 +85,10 @@ impl Plan {
 
     pub(crate) fn record(&self) -> Option<&Record> {
         self.policy.as_ref()?.record.as_ref()
+    }
+
+    pub(crate) fn has_policy(&self) -> bool {
+        self.policy.is_some()
     }
 
     pub(crate) fn phase(&self) -> Option<Phase> {
@@ -185,7 +190,14 @@ impl Plan {
             self.check(api).await?;
             preview::add(api, &mut self, &changes).boxed().await;
             let (setup, removal) = (&self.setup, &self.removal);
-            let losses = removal.lost_access(api, setup, false).await?;
+            let mut losses = removal.lost_access(api, setup, false).await?;
+            let is_repetition = expectation == Expectation::Existing
+                && self
+                    .record()
+                    .is_some_and(|record| record.settings == changes.settings);
+            if (is_repetition || removal.has_earlier_end) && !self.is_dry_run() {
+                losses.push(LostAccess::review());
+            }
             let (mut report, revision) = changes.apply(api, &self).await?;
             issued::revoke_or_list(api, setup, &losses, &mut report)
                 .boxed()
@@ -221,7 +233,7 @@ impl Plan {
         auth_path: Option<String>,
     ) -> Result<TaskReport, TaskError> {
         let is_sso = self.setup.kind == SetupKind::Sso;
-        self.removal.takes_away = !is_sso;
+        self.removal.takes_away = true;
         removal::compare_grants(api, &mut self, &Value::Null, &Rules::default()).await?;
         let mut changes = self.compare(api, Vec::new()).await?;
         if changes.objects.is_empty() {
@@ -229,13 +241,18 @@ impl Plan {
                 self.delete_edited(&mut changes, path, view);
             }
         }
-        // A policy without a header is somebody else's, unless the task's group or role shows that it was replaced.
-        if is_sso
-            || (changes.objects.is_empty() && self.policy.as_ref().is_some_and(|policy| !policy.is_managed))
-        {
+        // A policy without a header is not the task's, unless its group or role shows that it was replaced.
+        if changes.objects.is_empty() && self.policy.as_ref().is_some_and(|policy| !policy.is_managed) {
             self.check_policy();
         }
+        if is_sso && self.record().is_none() {
+            changes.remaining.push("the auth method remains, because the policy's header no longer names it; `conclave auth delete` deletes it".to_owned());
+        }
         if let Some(auth_path) = auth_path {
+            // A role that was replaced goes with its auth method.
+            changes
+                .remaining
+                .retain(|clause| !clause.contains(&format!(" auth/{auth_path}/")));
             let path = format!("sys/auth/{auth_path}");
             self.permissions.require(&path, &["delete", "sudo"]);
             changes.objects.push(Change::Delete("auth method", path));
@@ -318,14 +335,33 @@ impl Plan {
             let existing = self
                 .read_object(api, &object.path, &mut changes.superseded)
                 .await?;
+            let stored_secret = record
+                .as_ref()
+                .and_then(|record| record.secrets.get(&object.path));
+            let given_secret = object.secret.as_ref().and_then(|secret| secret.value.as_ref());
+            let fingerprint = given_secret
+                .map(|secret| api.node().fingerprint(secret.as_str()))
+                .transpose()?;
+            let is_same_secret = fingerprint.is_none() || fingerprint.as_ref() == stored_secret;
+            if let Some(fingerprint) = fingerprint.or_else(|| stored_secret.cloned()) {
+                changes.secrets.insert(object.path.clone(), fingerprint);
+            }
             if let Some(existing) = &existing {
-                self.removal.holder = existing.view.clone();
+                // The role and the configuration of single sign-on do not decide who has its policy.
+                let is_holder = self.setup.kind != SetupKind::Sso || object.path == self.setup.group_path();
+                if is_holder {
+                    self.removal.holder = existing.view.clone();
+                }
                 let digest = objects::digest_of(&object.data);
                 if self.removal.only_takes_away()
+                    && is_same_secret
                     && existing.known_digest.is_none()
                     && existing.digest != digest
                 {
-                    object.data = self.removal.subtract(&existing.view, &object.data);
+                    object.data = match is_holder {
+                        true => self.removal.subtract(&existing.view, &object.data),
+                        false => json!({}),
+                    };
                     let mut outcome = StepOutcome::Unchanged;
                     if existing.is_changed_by(&object.data) {
                         self.permissions.require(&object.path, &["update"]);
@@ -336,18 +372,7 @@ impl Plan {
                     continue;
                 }
             }
-            let stored_secret = record
-                .as_ref()
-                .and_then(|record| record.secrets.get(&object.path));
-            let given_secret = object.secret.as_ref().and_then(|secret| secret.value.as_ref());
-            let fingerprint = given_secret
-                .map(|secret| api.node().fingerprint(secret.as_str()))
-                .transpose()?;
-            let is_same_secret = fingerprint.is_none() || fingerprint.as_ref() == stored_secret;
             let outcome = self.decide(&object, existing.as_ref(), is_same_secret);
-            if let Some(fingerprint) = fingerprint.or_else(|| stored_secret.cloned()) {
-                changes.secrets.insert(object.path.clone(), fingerprint);
-            }
             changes.objects.push(Change::Write(object, outcome));
         }
         Ok(changes)

@@ -64,7 +64,7 @@ pub(crate) async fn find_or_create(
     Ok(ids)
 }
 
-/// The group that has this alias, whoever created it.
+/// The group that has this alias, however it was created.
 pub(crate) async fn find(api: &Api, mount: &AuthMount, name: &str) -> Result<Option<Group>, TaskError> {
     if !mount.exists {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! What a task takes away from a team or an application.
+//! What a task takes away from a team, an application or single sign-on.
 //!
 //! An edit by hand never blocks a task that only takes away. That task subtracts from the objects as they are, because
 //! replacing them could drop a restriction. If an edit keeps the access alive, the task fails afterwards and names it.
@@ -19,7 +19,7 @@ use crate::{
     permissions::{Permissions, unless_denied},
 };
 use conclave_proto::tasks::{
-    APP_KEY, Access, Grant,
+    APP_KEY, Access, GROUPS_KEY, Grant,
     effective::{AccessQuery, TokenQuery},
     people::PolicyRule,
 };
@@ -39,13 +39,15 @@ pub(crate) struct Removal {
     pub(crate) member_ids: BTreeSet<String>,
     /// Whether a provider group leaves whose external group was not found.
     pub(crate) has_unknown_group: bool,
+    /// Whether a member's end date is new or earlier.
+    pub(crate) has_earlier_end: bool,
     /// The policies that are no longer granted.
     pub(super) policies: Vec<String>,
     /// The setup's own policy, and those that stay granted.
     kept_policies: Vec<String>,
     old_rules: Rules,
     /// The paths whose rules change.
-    changed_paths: BTreeSet<String>,
+    pub(crate) changed_paths: BTreeSet<String>,
     /// The group or role before the task.
     pub(super) holder: Value,
 }
@@ -218,7 +220,7 @@ impl Removal {
     ) -> Result<Vec<LostAccess>, TaskError> {
         let mut all_policies = BTreeSet::from_iter(policies_of(&self.holder));
         all_policies.insert(setup.policy());
-        if setup.kind == SetupKind::Team
+        if setup.kind != SetupKind::App
             && self.takes_away
             && !strings(&self.holder["parent_group_ids"]).is_empty()
         {
@@ -231,7 +233,7 @@ impl Removal {
                 paths,
                 unknown,
                 member_ids: (!self.has_unknown_group).then(|| self.member_ids.clone()),
-                includes_policy_holders: false,
+                ..LostAccess::default()
             });
         }
         let policies = if is_deletion {
@@ -252,6 +254,7 @@ impl Removal {
             unknown,
             member_ids,
             includes_policy_holders: true,
+            is_review: false,
         });
         Ok(losses)
     }
@@ -345,21 +348,24 @@ fn policies_of(view: &Value) -> Vec<String> {
     strings(view.get("token_policies").unwrap_or(&view["policies"]))
 }
 
-/// Whether an edited group or role is still the setup's. A forged header must not reach somebody else's.
+/// Whether an edited group or role is still the setup's. A forged header must not reach any other.
 pub(super) fn belongs_to(setup: &SetupName, view: &Value) -> bool {
     has_mark(setup, view) || policies_of(view).contains(&setup.policy())
 }
 
 fn has_mark(setup: &SetupName, view: &Value) -> bool {
-    view["metadata"]["managed_by"] == "conclave team" || view["alias_metadata"][APP_KEY] == setup.name
+    view["metadata"]["managed_by"] == format!("conclave {}", setup.kind.command())
+        || match setup.kind {
+            SetupKind::Sso => view["alias_metadata"][GROUPS_KEY].is_string(),
+            SetupKind::Team | SetupKind::App => view["alias_metadata"][APP_KEY] == setup.name,
+        }
 }
 
 /// The group or roles with a task's mark, by path, for a setup whose header does not lead to them.
 pub(super) async fn marked_objects(api: &Api, setup: &SetupName) -> Result<Vec<(String, Value)>, TaskError> {
     let mut paths = Vec::new();
     match setup.kind {
-        SetupKind::Sso => {}
-        SetupKind::Team => paths.push(setup.group_path()),
+        SetupKind::Sso | SetupKind::Team => paths.push(setup.group_path()),
         SetupKind::App => {
             for mount in AuthMounts::read(api, &mut Permissions::default())
                 .await?

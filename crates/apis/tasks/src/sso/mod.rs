@@ -1,6 +1,7 @@
 //! Single sign-on: an OIDC auth method with one role, and a policy for the administrators.
 //! [`ldap`] does the same for a directory.
 
+mod administrators;
 pub mod ldap;
 mod settings;
 mod test_login;
@@ -9,27 +10,22 @@ pub use test_login::test;
 
 use crate::{
     Api, TaskError,
-    api::strings,
     node::Discovery,
     setup::{
         SSO_ROLE, SetupName,
         auth_mounts::{AuthMount, AuthMounts},
-        objects::{ExistingObject, OwnedObject},
-        plan::{Expectation, Plan, Wanted},
-        provider_groups,
+        objects::ExistingObject,
+        plan::Plan,
         record::Phase,
-        rules::Rules,
         status,
     },
-    teams::{members, roster::Roster},
 };
+use administrators::{Administrators, keep_caller_an_administrator, lockout};
 use conclave_proto::{
     messages::ErrorCode,
     tasks::{
         EmptyRequest, TaskReport,
-        people::Person,
         sso::{Sso, SsoRemoveRequest, SsoRequest, SsoResult},
-        teams::TeamUser,
     },
 };
 use futures::FutureExt;
@@ -38,9 +34,6 @@ use settings::StoredSso;
 
 /// The description of the auth method. It marks the method as created by this task.
 const DESCRIPTION: &str = "Single sign-on (conclave sso)";
-const ALL_CAPABILITIES: [&str; 8] = [
-    "create", "read", "update", "patch", "delete", "list", "scan", "sudo",
-];
 
 pub async fn set_up(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     write(&api, request).boxed().await
@@ -49,17 +42,19 @@ pub async fn set_up(api: Api, request: SsoRequest) -> Result<SsoResult, TaskErro
 pub async fn show(api: Api, _: EmptyRequest) -> Result<Sso, TaskError> {
     let (mut stored, status, _) = status::show::<StoredSso>(&api, &SetupName::sso()).await?;
     let users = &mut stored.settings.admin_users;
-    if !users.is_empty() {
-        *users = Roster::read(&api, &SetupName::sso(), users).await?.users;
-    }
+    *users = administrators::roster(&api, &SetupName::sso(), users)
+        .await?
+        .users;
     Ok(stored.describe(status))
 }
 
 pub async fn remove(api: Api, request: SsoRemoveRequest) -> Result<TaskReport, TaskError> {
     let mut plan = Plan::begin(&api, SetupName::sso(), request.dry_run).await?;
+    if plan.has_policy() {
+        keep_caller_an_administrator(&api, &mut plan, &[]).await?;
+    }
     let mut auth_path = None;
     if let Some(stored) = plan.settings::<StoredSso>() {
-        keep_caller_an_administrator(&api, &mut plan, &[]).await?;
         let mounts = AuthMounts::read(&api, &mut plan.permissions).await?;
         if let Some(mount) = mounts.get(&stored.settings.path) {
             if api.facts().auth_accessor.as_ref() == Some(&mount.accessor) {
@@ -80,13 +75,6 @@ pub async fn remove(api: Api, request: SsoRemoveRequest) -> Result<TaskReport, T
 }
 
 async fn write(api: &Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
-    if request
-        .admin_users
-        .as_ref()
-        .is_some_and(|users| !users.is_empty())
-    {
-        api.facts().require_version_15("--admin-user")?;
-    }
     let mut stored = StoredSso::from_request(&request, api.facts())?;
     let mut plan = Plan::begin(api, SetupName::sso(), request.dry_run).await?;
     plan.require_revision(request.revision.as_deref());
@@ -112,72 +100,19 @@ async fn write(api: &Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     }
 
     let admin_groups = &stored.settings.admin_groups;
-    let group_ids = provider_groups::find_or_create(api, &mut plan, &mount, admin_groups).await?;
-    let old_users = old.map(|old| old.settings.admin_users).unwrap_or_default();
-    let users = admin_users(api, &mut plan, request.admin_users, &old_users)
+    let administrators = Administrators::plan(api, &mut plan, &mount, admin_groups, request.admin_users)
         .boxed()
         .await?;
-    let entity_ids: Vec<String> = users.iter().map(|user| user.id.clone()).collect();
-    let has_administrators = !admin_groups.is_empty() || !users.is_empty();
-    stored.settings.admin_users = users;
-    let member_ids = [&group_ids[..], &entity_ids[..]].concat();
-    keep_caller_an_administrator(api, &mut plan, &member_ids).await?;
-    let mut objects = vec![stored.config(&mount, request.client_secret)?, stored.role()];
-    if !member_ids.is_empty() {
-        objects.push(OwnedObject::group(&plan.setup, &entity_ids, &group_ids));
-    }
+    stored.settings.admin_users.clone_from(&administrators.users);
+    let objects = vec![stored.config(&mount, request.client_secret)?, stored.role()];
     for warning in stored.warnings(&mount) {
         plan.warn(warning);
     }
-    let wanted = Wanted {
-        rules: administrator_rules(has_administrators, api.namespace().is_empty()),
-        settings: stored,
-        objects,
-    };
-    let applied = plan.apply(api, Expectation::Either, wanted).await?;
+    let applied = administrators.apply(api, plan, stored, objects).await?;
     Ok(SsoResult {
         report: applied.report,
         sso: applied.settings.describe(applied.status),
     })
-}
-
-/// The administrators by name. A request without `names` keeps them, because an older client does not know of them.
-async fn admin_users(
-    api: &Api,
-    plan: &mut Plan,
-    names: Option<Vec<String>>,
-    old_users: &[TeamUser],
-) -> Result<Vec<TeamUser>, TaskError> {
-    let names = names.unwrap_or_else(|| old_users.iter().map(|user| user.id.clone()).collect());
-    if names.is_empty() {
-        return Ok(Vec::new());
-    }
-    members::validate(&names)?;
-    let mut ids = Vec::new();
-    for name in &names {
-        ids.push(entity_id_of(api, name).await?);
-    }
-    members::resolve(api, plan, &ids, old_users).await
-}
-
-/// Resolves an ID, a name, or `NAME (ID)` as it is printed. The lookup rejects a name that a user could have chosen.
-async fn entity_id_of(api: &Api, text: &str) -> Result<String, TaskError> {
-    let printed_id = text.strip_suffix(')').and_then(|text| text.rsplit_once(" ("));
-    if let Some(id) = Person::id_in(printed_id.map_or(text, |(_, id)| id)) {
-        return Ok(id.to_owned());
-    }
-    let query = json!({ "verified_name": Person::bare_name(text) });
-    let entity = api
-        .write("identity/lookup/entity", &query)
-        .await?
-        .data()?
-        .unwrap_or_default();
-    let reason =
-        format!("no one is known as {text:?}. They must log in once, after a setup without --admin-user");
-    entity["id"]
-        .as_str()
-        .map(str::to_owned)
-        .ok_or_else(|| TaskError::invalid(reason))
 }
 
 /// Checks the issuer. One that worked before may be down, because that must not keep anyone from changing the administrators.
@@ -275,68 +210,5 @@ async fn is_removable(api: &Api, plan: &mut Plan, mount: &AuthMount) -> Result<b
     Ok(
         roles.iter().all(|role| role == SSO_ROLE)
             && config.is_none_or(|config| config.known_digest.is_some()),
-    )
-}
-
-/// The administrators' rules.
-fn administrator_rules(has_administrators: bool, is_root_namespace: bool) -> Rules {
-    let mut rules = Rules::default();
-    if !has_administrators {
-        return rules;
-    }
-    // The `default` policy has narrower rules for the others, which would take precedence over `*`.
-    for path in [
-        "*",
-        "identity/entity/id/{{identity.entity.id}}",
-        "identity/entity/name/{{identity.entity.name}}",
-        "sys/leases/lookup",
-    ] {
-        rules.allow(path, &ALL_CAPABILITIES);
-    }
-    if is_root_namespace {
-        // A wildcard does not grant these.
-        rules.allow("sys/conclave/audit", &["read"]);
-        rules.allow("sys/conclave/operate", &["update"]);
-    }
-    rules
-}
-
-/// Rejects a change that takes the caller out of the administrators' group, because they could not finish it.
-async fn keep_caller_an_administrator(
-    api: &Api,
-    plan: &mut Plan,
-    member_ids: &[String],
-) -> Result<(), TaskError> {
-    let facts = api.facts();
-    let Some(entity_id) = facts
-        .entity_id
-        .as_ref()
-        .filter(|_| facts.token_namespace == facts.namespace)
-    else {
-        return Ok(());
-    };
-    let Some(admin_group) = plan.permissions.read(api, &plan.setup.group_path()).await? else {
-        return Ok(());
-    };
-    let entity = plan
-        .permissions
-        .read(api, &format!("identity/entity/id/{entity_id}"))
-        .await?;
-    let own_groups = strings(&entity.unwrap_or_default()["group_ids"]);
-    if own_groups.iter().any(|id| admin_group["id"] == **id)
-        && !own_groups
-            .iter()
-            .chain([entity_id])
-            .any(|id| member_ids.contains(id))
-    {
-        plan.reject(lockout());
-    }
-    Ok(())
-}
-
-fn lockout() -> TaskError {
-    TaskError::conflict(
-        "this would take away your own access before the task is finished. Add a new group of administrators first, and have \
-         one of its members repeat this; or use an administrator's certificate",
     )
 }

@@ -12,7 +12,7 @@ use crate::{
     },
 };
 use conclave_proto::tasks::{
-    GROUPS_KEY, READABLE_NAME_KEY, SecretText, SetupStatus,
+    GOOGLE_ISSUER, GROUPS_KEY, READABLE_NAME_KEY, SecretText, SetupStatus,
     sso::{Sso, SsoRequest, SsoSettings},
 };
 use conclave_types::credential;
@@ -23,7 +23,6 @@ use serde_json::json;
 const CLI_REDIRECT_URI: &str = "http://localhost:8250/oidc/callback";
 /// A provider reports a person's groups only at a login, so this is how long a removal from one can go unnoticed.
 pub(super) const TOKEN_TTL_S: u64 = 8 * 60 * 60;
-const GOOGLE: &str = "https://accounts.google.com";
 /// The limit for scopes, and for required claims.
 const ITEMS_MAX: usize = 32;
 
@@ -172,7 +171,7 @@ impl StoredSso {
 
     pub(super) fn warnings(&self, mount: &AuthMount) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.settings.issuer == GOOGLE && !self.settings.required_claims.contains_key("hd") {
+        if self.settings.issuer == GOOGLE_ISSUER && !self.settings.required_claims.contains_key("hd") {
             warnings.push(
                 "unless the OAuth client is internal, any Google account can log in; --require-claim hd=YOUR_DOMAIN prevents that"
                     .to_owned(),
@@ -213,7 +212,10 @@ fn check(settings: &SsoSettings) -> Result<(), TaskError> {
     for value in settings.required_claims.values() {
         input::check_literal("value of a claim", value)?;
     }
-    if settings.issuer == GOOGLE && !settings.admin_groups.is_empty() && settings.groups_claim == "groups" {
+    if settings.issuer == GOOGLE_ISSUER
+        && !settings.admin_groups.is_empty()
+        && settings.groups_claim == "groups"
+    {
         return Err(TaskError::invalid(
             "Google's ID tokens have no groups, so nobody would be in the administrators' group; leave it out, and name people \
              with --admin-user after their first login",

@@ -47,6 +47,7 @@ pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<Team>, Task
     let has_groups = page.items.iter().any(|team| team.settings.sso_path.is_some());
     let mounts = providers(&api, &mut permissions, has_groups).await?;
     for Team { settings, status, .. } in &mut page.items {
+        roster::name_small_team(&api, &mut settings.users).await?;
         let lacks_provider = settings
             .provider_groups
             .iter()
@@ -147,7 +148,8 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
         old.groups(),
     );
     let groups = groups::wanted(api, &mut plan, &mounts, &request, &old_groups, expectation).await?;
-    plan.removal.takes_away = access.len() + grants.len() < old.access.len() + old.grants.len();
+    plan.removal.takes_away =
+        request.repeats_removal || access.len() + grants.len() < old.access.len() + old.grants.len();
     compare_users(&mut plan, &roster, &users, &request.remove_members);
     compare_groups(api, &mut plan, &old_groups, &groups).await?;
     let group_ids =
@@ -214,14 +216,14 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
 }
 
 /// Tells the plan who joins and who leaves. An earlier end date takes access away too.
-fn compare_users(plan: &mut Plan, roster: &Roster, users: &[TeamUser], other_ids: &[String]) {
+pub(crate) fn compare_users(plan: &mut Plan, roster: &Roster, users: &[TeamUser], other_ids: &[String]) {
     let (removal, end) = (&mut plan.removal, |user: &TeamUser| end_of(user.until.as_deref()));
     removal.adds |= users
         .iter()
         .any(|user| roster.user(&user.id).is_none_or(|old| end(user) > end(old)));
     for old in &roster.users {
         match users.iter().find(|user| user.id == old.id) {
-            Some(user) => removal.takes_away |= end(user) < end(old),
+            Some(user) => removal.has_earlier_end |= end(user) < end(old),
             None => removal.member_ids.extend([old.id.clone()]),
         }
     }
@@ -229,11 +231,11 @@ fn compare_users(plan: &mut Plan, roster: &Roster, users: &[TeamUser], other_ids
     removal
         .member_ids
         .extend(other_ids.iter().filter(|id| is_entity_id(id)).cloned());
-    removal.takes_away |= !removal.member_ids.is_empty();
+    removal.takes_away |= removal.has_earlier_end || !removal.member_ids.is_empty();
 }
 
 /// The same for provider groups.
-async fn compare_groups(
+pub(crate) async fn compare_groups(
     api: &Api,
     plan: &mut Plan,
     old: &[ProviderGroup],
@@ -256,7 +258,7 @@ async fn compare_groups(
 }
 
 /// The former members who still have the team's policy, other than through its provider groups. One clause each.
-async fn remaining_members(
+pub(crate) async fn remaining_members(
     api: &Api,
     setup: &SetupName,
     former_ids: &BTreeSet<String>,

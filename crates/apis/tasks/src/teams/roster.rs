@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 
 /// How many members that the settings lack are looked up. The others are shown by ID.
 pub(super) const OTHERS_MAX: usize = 500;
+/// Each name takes an audited read, and a list shows only the size of a larger team.
+const LISTED_NAMES_MAX: usize = 2;
 
 #[derive(Default)]
 pub(crate) struct Roster {
@@ -102,6 +104,21 @@ impl Roster {
     pub(super) fn user(&self, id: &str) -> Option<&TeamUser> {
         self.users.iter().find(|user| user.id == id)
     }
+}
+
+/// Sets the current names of a team in a list.
+pub(super) async fn name_small_team(api: &Api, users: &mut [TeamUser]) -> Result<(), TaskError> {
+    let is_small = users.len() <= LISTED_NAMES_MAX;
+    for user in users {
+        if is_small && is_entity_id(&user.id) {
+            let entity = unless_denied(api.read(&format!("identity/entity/id/{}", user.id)).await)?.flatten();
+            user.current_name = entity
+                .as_ref()
+                .and_then(name_of)
+                .filter(|name| *name != user.name);
+        }
+    }
+    Ok(())
 }
 
 /// When a membership ends. A date that cannot be read has passed.

@@ -2,7 +2,7 @@
 //!
 //! The fields that are skipped if empty exist since state machine version 15.
 
-use super::group_age::Confirmation;
+use super::{certificate_link, group_age::Confirmation};
 use conclave_api::AppState;
 use conclave_catalog::registry::{Draft, IndexedRecord, Page, Record, RecordLookup};
 use conclave_proto::tasks::APP_KEY;
@@ -40,7 +40,7 @@ pub struct Entity {
     pub merged: Vec<String>,
     /// At most one per auth mount.
     pub aliases: Vec<Alias>,
-    /// The person's client certificates, such as `cn:ada`, for reports and offboarding. They get no access from the entity.
+    /// The person's client certificates, such as `cn:ada`. They get no access from the entity, but are denied while it is disabled.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub certificate_principals: BTreeSet<String>,
     /// Unix time in milliseconds, by a node's clock, like all times in this module.
@@ -196,7 +196,7 @@ pub enum EntityKey<'a> {
 
 impl EntityKey<'_> {
     /// The name of the entity's record, or of the index record that points to it.
-    fn path(self) -> String {
+    pub(super) fn path(self) -> String {
         match self {
             Self::Id(id) => format!("{DIRECTORY}/{id}"),
             Self::FormerId(id) => format!("{DIRECTORY}/former/{id}"),
@@ -372,7 +372,7 @@ pub fn replace(
     } else if let Some(before) = before {
         draft.delete::<Entity>(home, &EntityKey::Id(&before.id).path())?;
     }
-    Ok(())
+    certificate_link::replace(draft, home, before, after)
 }
 
 /// Deletes an entity that does not exist, so that the attempt is audited.

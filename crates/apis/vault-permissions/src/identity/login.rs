@@ -14,7 +14,7 @@ use conclave_service::{
     mounts::random_uuid,
     operations::{AuthzPreconditions, Caller, OperationError},
 };
-use conclave_types::name::{NamespacePath, is_format_character};
+use conclave_types::name::{NamespacePath, is_invisible};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
@@ -231,7 +231,6 @@ impl<'a> LoginAlias<'a> {
 }
 
 fn is_printable(text: &str) -> bool {
-    let is_invisible = |character: char| character.is_control() || is_format_character(character);
     (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.contains(is_invisible)
 }
 

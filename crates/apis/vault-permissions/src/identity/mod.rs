@@ -7,11 +7,13 @@
 //! | `login`, `provider_account` | find or create the entity for a login |
 //! | `verified_name` | the name by which a person is shown |
 //! | `token_entity` | a token's entity, for authorization |
+//! | `certificate_link` | locks out the client certificates of a disabled entity |
 //! | `snapshot` | an entity with its groups, for the crates that extend the identity engine |
 //! | `holders` | lists entities and groups for the `access` report and for the holders of a policy |
 //! | `alias_cleanup` | removes the aliases of a destroyed auth mount |
 
 pub mod alias_cleanup;
+pub mod certificate_link;
 pub mod entity;
 pub mod group;
 pub mod group_age;

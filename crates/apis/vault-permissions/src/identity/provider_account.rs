@@ -124,7 +124,7 @@ pub(super) fn claim_entity(
     else {
         return Ok(owner);
     };
-    // An alias without an ID stands for whoever has its name, so its offboarding applies to a renamed account too.
+    // An alias without an ID stands for any account with its name, so its offboarding applies to a renamed account too.
     if !namesake_has_id && (owner.is_none() || namesake.is_disabled) {
         return Ok(Some(namesake));
     }

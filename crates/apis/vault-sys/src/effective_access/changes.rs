@@ -2,7 +2,9 @@
 
 use super::{
     HOLDERS_MAX, Unknown,
-    evaluator::{Evaluator, GroupsById, Login, NewPolicy, UNREADABLE_GROUP, UNREADABLE_POLICY},
+    evaluator::{
+        Evaluator, GroupsById, Login, NewPolicy, UNREADABLE_ENTITY, UNREADABLE_GROUP, UNREADABLE_POLICY,
+    },
     overlaps, require, rows,
 };
 use conclave_proto::tasks::effective::{
@@ -73,8 +75,8 @@ pub(super) async fn evaluate(
                 .pending_groups
                 .extend(groups.map(|group| Group::clone(group)));
         }
-        // Roles have no index by policy, so a new policy is not searched for.
-        if has_new_rules && exists {
+        // Roles have no index by policy, so the new policy of a team or application is not searched for.
+        if has_new_rules && (exists || (query.group.is_none() && query.role.is_none())) {
             for mount in evaluator.own_mounts.clone() {
                 if mount.path.starts_with("auth/") {
                     let outcome = affected.add_roles(evaluator, &mount, &name).boxed().await;
@@ -105,6 +107,9 @@ pub(super) async fn evaluate(
             .push((holder("application", &new.path, name), logins));
     }
     let linked_ids = affected.add_link(evaluator, &query.link).boxed().await?;
+    if let Some(alias_id) = &query.unlink {
+        affected.add_unlink(evaluator, alias_id).boxed().await?;
+    }
     while let Some(group) = affected.pending_groups.pop() {
         let outcome = affected.add_group(evaluator, group).boxed().await;
         evaluator.tolerate(SOME_HOLDERS, outcome);
@@ -219,10 +224,18 @@ impl Affected {
         has_new_rules: bool,
     ) -> Result<[Group; 2], Unknown> {
         let old = evaluator.group(&change.name)?;
-        let old = old.unwrap_or_else(|| Group {
-            name: change.name.clone(),
-            ..Group::default()
-        });
+        let old = match old {
+            Some(old) => old,
+            None => {
+                let alias = new_group_alias(evaluator, change, &change.name)?;
+                Group {
+                    name: change.name.clone(),
+                    is_external: alias.is_some(),
+                    alias,
+                    ..Group::default()
+                }
+            }
+        };
         let mut new = old.clone();
         if let Some(policies) = &change.policies {
             new.policies = policies.iter().map(|name| normalize_policy_name(name)).collect();
@@ -244,22 +257,13 @@ impl Affected {
         require(group_ids.len() <= HOLDERS_MAX, TOO_MANY)?;
         for id in group_ids {
             let mut group = evaluator.groups.by_id(&id).map(|group| Group::clone(group));
-            if let Some(NewAlias { mount_accessor, name }) = change.new_aliases.get(&id).cloned() {
-                // Otherwise the caller could not find out who is in the provider's group.
-                require(
-                    may(evaluator.call, Operation::Update, "identity/group-alias"),
-                    "you may not create group aliases",
-                )?;
+            if let Some(alias) = new_group_alias(evaluator, change, &id)? {
                 let group = group.get_or_insert_with(|| Group {
                     id,
                     is_external: true,
                     ..Group::default()
                 });
-                group.alias = Some(GroupAlias {
-                    mount_accessor,
-                    name,
-                    ..GroupAlias::default()
-                });
+                group.alias = Some(alias);
             }
             self.pending_groups.extend(group);
         }
@@ -379,6 +383,45 @@ impl Affected {
         Ok(())
     }
 
+    /// The login keeps only its own policies and its provider's groups.
+    async fn add_unlink(&mut self, evaluator: &mut Evaluator<'_>, alias_id: &str) -> Result<(), Unknown> {
+        let entity = evaluator.find_entity(EntityKey::AliasId(alias_id)).await?;
+        let entity = entity.ok_or_else(|| Unknown(UNREADABLE_ENTITY.to_owned()))?;
+        let (moved, kept): (Vec<Alias>, _) = entity
+            .aliases
+            .iter()
+            .cloned()
+            .partition(|alias| alias.id == alias_id);
+        let person = Entity {
+            aliases: kept,
+            ..Entity::clone(&entity)
+        };
+        let separate = Entity {
+            id: "NEW-ENTITY".to_owned(),
+            name: "entity_NEW".to_owned(),
+            is_disabled: entity.is_disabled,
+            aliases: moved,
+            ..Entity::default()
+        };
+        let logins = evaluator.people.describe(&separate).logins;
+        let name: String = logins
+            .iter()
+            .flat_map(|login| [login.name.as_str(), " at ", login.mount.as_str()])
+            .collect();
+        for (holder, part) in [
+            (entity_holder(evaluator, &entity), person),
+            (holder("login", "", &name), separate),
+        ] {
+            let after = evaluator.entity_logins(&Arc::new(part)).await?;
+            let mut before = after.clone();
+            before
+                .iter_mut()
+                .for_each(|login| login.entity = Some(entity.clone()));
+            self.holders.push((holder, [before, after]));
+        }
+        Ok(())
+    }
+
     /// Each login keeps its own policies, and gets those of the first entity and the groups of all. Returns their IDs.
     async fn add_link(
         &mut self,
@@ -414,6 +457,26 @@ impl Affected {
         }
         Ok(entities.iter().map(|entity| entity.id.clone()).collect())
     }
+}
+
+fn new_group_alias(
+    evaluator: &Evaluator<'_>,
+    change: &GroupChange,
+    key: &str,
+) -> Result<Option<GroupAlias>, Unknown> {
+    let Some(NewAlias { mount_accessor, name }) = change.new_aliases.get(key).cloned() else {
+        return Ok(None);
+    };
+    // Otherwise the caller could not find out who is in the provider's group.
+    require(
+        may(evaluator.call, Operation::Update, "identity/group-alias"),
+        "you may not create group aliases",
+    )?;
+    Ok(Some(GroupAlias {
+        mount_accessor,
+        name,
+        ..GroupAlias::default()
+    }))
 }
 
 fn entity_holder(evaluator: &Evaluator<'_>, entity: &Entity) -> AccessHolder {

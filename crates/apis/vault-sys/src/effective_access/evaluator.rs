@@ -37,7 +37,7 @@ use tokio::{task::yield_now, time::Instant};
 
 /// A request stops before clients try another node.
 const TIME_MAX: Duration = Duration::from_secs(4);
-const UNREADABLE_ENTITY: &str = "you may not read every entity that is involved";
+pub(super) const UNREADABLE_ENTITY: &str = "you may not read every entity that is involved";
 pub(super) const UNREADABLE_GROUP: &str = "you may not read every group that is involved";
 pub(super) const UNREADABLE_POLICY: &str = "you may not read every policy that is involved";
 

@@ -56,7 +56,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             RouteSpec::new("What a group, role or entity may do, if the token may read it and its policies.")
                 .write(Action::Info, show)
                 .fields(&[QUERY])
-                .with_options(RouteOptions::ANY_TOKEN),
+                .with_options(RouteOptions::ANY_TOKEN_SPENDING_A_USE),
         ),
         (
             "/sys/internal/ui/access-changes",
@@ -65,7 +65,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             )
             .write(Action::Info, preview)
             .fields(&[QUERY])
-            .with_options(RouteOptions::ANY_TOKEN),
+            .with_options(RouteOptions::ANY_TOKEN_SPENDING_A_USE),
         ),
     ]
 }
@@ -82,20 +82,7 @@ fn parse_query<Q: DeserializeOwned>(fields: &Fields) -> Result<Q, VaultError> {
     })
 }
 
-/// The router spends no use of a token on a route that allows any token. These routes read records, so they spend one.
-async fn audit(call: &mut Call, description: &str) -> Result<(), OperationError> {
-    if let Some(token) = call
-        .bearer
-        .token
-        .as_ref()
-        .filter(|token| token.uses_left.is_some())
-    {
-        call.caller.basis = std::mem::take(&mut call.caller.basis).spending(token.id);
-    }
-    call.audit_lookup(description).await
-}
-
-async fn show(mut call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+async fn show(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let query: AccessQuery = parse_query(&Fields::read(&body)?)?;
     if query.paths.len() > PATHS_MAX {
         return Err(VaultError::field(
@@ -103,7 +90,7 @@ async fn show(mut call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             format!("it has more than {PATHS_MAX} paths"),
         ));
     }
-    audit(&mut call, "effective access").await?;
+    call.audit_lookup("effective access").await?;
     let (mut evaluator, mut result) = (Evaluator::new(&call).boxed().await?, EffectiveAccess::default());
     let outcome = evaluate(&mut evaluator, query, &mut result).boxed().await;
     evaluator.tolerate("The effective access", outcome);
@@ -111,9 +98,9 @@ async fn show(mut call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     Ok(envelope::ok(&call.caller, &result))
 }
 
-async fn preview(mut call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+async fn preview(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let query: ChangeQuery = parse_query(&Fields::read(&body)?)?;
-    audit(&mut call, "the effect of a change on access").await?;
+    call.audit_lookup("the effect of a change on access").await?;
     let (mut evaluator, mut result) = (Evaluator::new(&call).boxed().await?, AccessChanges::default());
     let outcome = changes::evaluate(&mut evaluator, &query, &mut result)
         .boxed()

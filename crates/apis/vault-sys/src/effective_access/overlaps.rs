@@ -1,12 +1,12 @@
 //! Finds the policies that narrow a new one, or that it narrows. A provider can put anyone into two teams at any time, so
-//! this does not depend on today's members.
+//! this does not depend on today's members. What the stored policy already narrows in the same way is left out.
 
 use super::{
     Unknown,
     evaluator::{Evaluator, Login, NewPolicy},
     require, rows,
 };
-use conclave_proto::tasks::effective::PolicyOverlap;
+use conclave_proto::tasks::effective::{EffectiveRow, PolicyOverlap};
 use conclave_service::operations::OperationError;
 use conclave_vault::policies::visibility::may;
 use conclave_vault_permissions::{identity::group::Groups, policies::stored::StoredPolicy};
@@ -54,30 +54,40 @@ pub(super) async fn find(
             pairs.insert([name, own_name]);
         }
     }
-    let groups = Groups::default();
     for [narrowing, narrowed] in pairs {
         require(overlaps.len() < OVERLAPS_MAX, "there are more than can be listed")?;
-        let mut logins = [Login {
-            policies: vec![narrowed.to_owned()],
-            entity: None,
-        }];
-        let alone = evaluator.access(&logins, &groups, Some(new_policy)).await?;
-        logins[0].policies.push(narrowing.to_owned());
-        let both = evaluator.access(&logins, &groups, Some(new_policy)).await?;
-        let mut overlap = PolicyOverlap {
-            narrowing: narrowing.to_owned(),
-            narrowed: narrowed.to_owned(),
-            rows: Vec::new(),
-        };
-        for probe in rows::probes(evaluator, &both.patterns).await? {
-            let row = probe.row(&both);
-            if !row.mount.is_empty() && !rows::excess(&probe.row(&alone), &row).operations.is_empty() {
-                overlap.rows.push(row);
-            }
-        }
-        if !overlap.rows.is_empty() {
-            overlaps.push(overlap);
+        let mut rows = narrowed_rows(evaluator, [narrowing, narrowed], Some(new_policy)).await?;
+        let old_rows = narrowed_rows(evaluator, [narrowing, narrowed], None).await?;
+        rows.retain(|row| !old_rows.contains(row));
+        if !rows.is_empty() {
+            overlaps.push(PolicyOverlap {
+                narrowing: narrowing.to_owned(),
+                narrowed: narrowed.to_owned(),
+                rows,
+            });
         }
     }
     require(is_complete, "you may not read all their policies")
+}
+
+async fn narrowed_rows(
+    evaluator: &Evaluator<'_>,
+    [narrowing, narrowed]: [&str; 2],
+    new_policy: Option<&NewPolicy>,
+) -> Result<Vec<EffectiveRow>, Unknown> {
+    let (groups, mut narrowed_rows) = (Groups::default(), Vec::new());
+    let mut logins = [Login {
+        policies: vec![narrowed.to_owned()],
+        entity: None,
+    }];
+    let alone = evaluator.access(&logins, &groups, new_policy).await?;
+    logins[0].policies.push(narrowing.to_owned());
+    let both = evaluator.access(&logins, &groups, new_policy).await?;
+    for probe in rows::probes(evaluator, &both.patterns).await? {
+        let row = probe.row(&both);
+        if !row.mount.is_empty() && !rows::excess(&probe.row(&alone), &row).operations.is_empty() {
+            narrowed_rows.push(row);
+        }
+    }
+    Ok(narrowed_rows)
 }

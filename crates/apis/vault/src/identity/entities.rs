@@ -52,7 +52,7 @@ pub(super) const SETTINGS: Table<Entity> = Table::new(&[
         "certificate_principals",
         validation::CertificatePrincipals,
         Entity.certificate_principals,
-        "The person's client certificates, such as `cn:ada`, for offboarding. They get no access from the entity."
+        "The person's client certificates, such as `cn:ada`. They are denied while it is disabled. Adding one needs `operate`."
     )
     .omitted_if_empty(),
     Setting::unstored(validation::EXTERNAL_ID),
@@ -280,6 +280,7 @@ async fn upsert(
         SETTINGS
             .update(&mut entity, fields)
             .map_err(into_operation_error)?;
+        validation::check_new_certificates(call, before.as_deref(), &entity)?;
         for principal in &requested.certificate_principals {
             let owner = find_in_draft(draft, call.namespace_path(), EntityKey::Certificate(principal))?;
             if owner.is_some_and(|owner| owner.id != entity.id) {

@@ -175,6 +175,7 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
             changed_ms: now_ms,
             ..existing_entity
         };
+        validation::check_new_certificates(&call, before.as_deref(), &entity)?;
         entity::replace(draft, home, before.as_deref(), Some(&entity))
     };
     call.change(&format!("vault entity {}", imported_entity.id), change)

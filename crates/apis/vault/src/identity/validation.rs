@@ -2,14 +2,17 @@
 
 use super::{
     super::{
+        call::Call,
         errors::{VaultError, invalid},
         fields::{Field, Fields, Kind, codec::Codec, field},
         policies::ROOT,
         tokens,
     },
+    entity::Entity,
     login::NAME_BYTES_MAX,
 };
-use conclave_types::grants::{Principal, PrincipalKind};
+use conclave_service::operations::OperationError;
+use conclave_types::grants::Principal;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,16 +76,31 @@ pub(super) fn clean_policies(policies: Vec<String>, name: &'static str) -> Resul
 }
 
 pub(super) fn check_certificate_principals(principals: &BTreeSet<String>) -> Result<(), &'static str> {
-    use PrincipalKind::{Cn, Dns, Email, Uri};
     let is_valid = |text: &String| {
         let principal = text.parse::<Principal>();
-        principal.is_ok_and(|principal| matches!(principal.kind(), Cn | Dns | Email | Uri))
+        principal.is_ok_and(|principal| principal.kind().is_certificate())
     };
     match principals.len() <= CERTIFICATES_MAX && principals.iter().all(is_valid) {
         true => Ok(()),
         false => {
             Err("an entity can have 16 certificate principals, which start with cn:, email:, dns: or uri:")
         }
+    }
+}
+
+/// A link lets the entity's editors lock a certificate out of the whole cluster, so it needs the permission that revokes one.
+pub(super) fn check_new_certificates(
+    call: &Call,
+    before: Option<&Entity>,
+    after: &Entity,
+) -> Result<(), OperationError> {
+    let is_linked =
+        |principal: &String| before.is_some_and(|before| before.certificate_principals.contains(principal));
+    match after.certificate_principals.iter().all(is_linked) || call.bearer.may_operate() {
+        true => Ok(()),
+        false => Err(OperationError::Invalid(
+            "certificate_principals: adding one needs the permission `operate`".to_owned(),
+        )),
     }
 }
 

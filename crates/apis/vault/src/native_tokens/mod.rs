@@ -34,10 +34,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 pub(crate) use visible_names::metadata_path;
 
-/// `read` on exactly this path of the root namespace grants `audit`.
-pub const AUDIT_PATH: &str = "sys/conclave/audit";
-/// `update` on exactly this path of the root namespace grants `operate`.
-pub const OPERATE_PATH: &str = "sys/conclave/operate";
+pub use conclave_proto::tasks::{AUDIT_PATH, OPERATE_PATH};
 
 /// A spent use lets a request outlive its token, so a revocation could not close the stream.
 const LIMITED_USES: &str = "access denied: a token with a limited number of uses cannot open a stream";

@@ -10,6 +10,7 @@ pub(crate) use conclave_vault_permissions::policies::separate;
 pub(crate) use token_acl::acl_with_cache;
 pub(crate) use validation::{knows_mount, mount_warnings, unchecked_rules, validate};
 
+pub use conclave_vault_permissions::policies::access_end::{access_end_ms, allows_lease};
 pub use stored::{ROOT, expiry_clock_ms, missing};
 pub use token_acl::acl_for_token;
 pub use write_request::decode_policy_text;

@@ -13,6 +13,7 @@ use super::{
 };
 use conclave_api::{ApiResponse, AppState};
 use conclave_identity::jwt::{Claims, Client, FlowError, OidcLoginAttempt, TokenEndpointResponse};
+use conclave_proto::tasks::GOOGLE_ISSUER;
 use conclave_service::operations::{Caller, OperationError};
 use conclave_vault::{
     address::MountAddress,
@@ -284,7 +285,7 @@ impl LoginCompletion {
 fn may_lack_groups(role: &Role, claims: &Claims) -> bool {
     !role.groups_claim.is_empty()
         && claims.get(&role.groups_claim).is_none()
-        && claims.text("iss") != Some("https://accounts.google.com")
+        && claims.text("iss") != Some(GOOGLE_ISSUER)
 }
 
 fn client<'a>(

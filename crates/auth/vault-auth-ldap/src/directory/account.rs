@@ -1,7 +1,7 @@
 //! An entry's immutable ID and its address. A name can pass to another person, and a person can be renamed.
 
 use crate::protocol::Entry;
-use conclave_types::name::is_format_character;
+use conclave_types::name::is_invisible;
 use conclave_vault::logins::ProviderAccount;
 
 const OBJECT_GUID: &str = "objectGUID";
@@ -25,9 +25,8 @@ pub(super) fn mail(entry: &Entry) -> Option<String> {
 }
 
 fn text(entry: &Entry, attribute: &str) -> Option<String> {
-    let is_hidden = |character: char| character.is_control() || is_format_character(character);
     let text = entry.texts(attribute).next()?;
-    ((1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(is_hidden))
+    ((1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(is_invisible))
         .then(|| text.to_ascii_lowercase())
 }
 

@@ -86,6 +86,8 @@ pub struct ChangeQuery {
     pub role: Option<[RoleQuery; 2]>,
     /// The IDs of entities that are merged into the first.
     pub link: Vec<String>,
+    /// The ID of an alias that is moved to a new entity.
+    pub unlink: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -109,7 +111,8 @@ pub struct GroupChange {
     pub member_group_ids: Option<Vec<String>>,
     /// When memberships end, by entity ID.
     pub member_ends_ms: Option<BTreeMap<String, u64>>,
-    /// The aliases that members get with this change, by the member's ID or a placeholder for it.
+    /// The aliases that members get with this change, by the member's ID or a placeholder for it. That of a new external
+    /// group is under its name.
     pub new_aliases: BTreeMap<String, NewAlias>,
 }
 

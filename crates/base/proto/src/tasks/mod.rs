@@ -32,6 +32,18 @@ pub const OWN_ENTITY_KEY: &str = "conclave_own_entity";
 /// the reported groups under the same key, as a JSON array.
 pub const GROUPS_KEY: &str = "conclave_groups";
 
+/// `read` on exactly this path of the root namespace grants `audit`.
+pub const AUDIT_PATH: &str = "sys/conclave/audit";
+/// `update` on exactly this path of the root namespace grants `operate`.
+pub const OPERATE_PATH: &str = "sys/conclave/operate";
+/// Google's OIDC issuer, which reports no groups.
+pub const GOOGLE_ISSUER: &str = "https://accounts.google.com";
+
+/// The alias name of a login with a role that has [`OWN_ENTITY_KEY`].
+pub fn own_entity_alias(role: &str, user: &str) -> String {
+    format!("app:{role}:{user}")
+}
+
 /// What a task did, or would do in a dry run.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct TaskReport {

@@ -256,6 +256,9 @@ pub struct Membership {
     pub state: MembershipState,
     /// The auth method that reports it, such as `auth/ldap/`.
     pub provider: Option<String>,
+    /// The group's name at that provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider_group: Option<String>,
     /// When the provider last confirmed it, if that is known.
     pub confirmed_ms: Option<u64>,
     pub ends_ms: Option<u64>,
@@ -471,6 +474,9 @@ pub struct OffboardResult {
     pub rotate: Option<Vec<RotationItem>>,
     /// The identity for `conclave report exposure`, which has the details.
     pub exposure_identity: String,
+    /// The same for their certificates, and for the entities that their logins had before.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_exposure_identities: Vec<String>,
     /// What could not be found out, one sentence each.
     pub unknown: Vec<String>,
 }

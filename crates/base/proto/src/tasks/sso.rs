@@ -161,6 +161,9 @@ pub struct DirectoryRequest {
     /// The `cn` of each group whose members administer the namespace.
     #[serde(default)]
     pub admin_groups: Vec<String>,
+    /// The people who administer the namespace, named as a team's users are. `None` keeps them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin_users: Option<Vec<String>>,
     /// The path of the auth method. Default: `ldap`.
     #[serde(default)]
     pub path: Option<String>,
@@ -187,6 +190,8 @@ pub struct DirectorySettings {
     pub user_filter: String,
     pub group_filter: String,
     pub admin_groups: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub admin_users: Vec<TeamUser>,
     pub path: String,
 }
 

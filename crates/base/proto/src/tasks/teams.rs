@@ -35,6 +35,9 @@ pub struct TeamRequest {
     /// The IDs of the [`Team::other_members`] to remove.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remove_members: Vec<String>,
+    /// Whether it repeats a removal of access that worked, so that an edit by hand must not make it fail.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeats_removal: bool,
     /// For `teams/change`: fail unless this is still the team's revision.
     #[serde(default)]
     pub revision: Option<String>,

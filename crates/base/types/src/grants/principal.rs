@@ -66,6 +66,11 @@ pub enum PrincipalError {
 }
 
 impl PrincipalKind {
+    /// Whether client certificates have such names.
+    pub fn is_certificate(self) -> bool {
+        matches!(self, Self::Uri | Self::Email | Self::Dns | Self::Cn)
+    }
+
     /// The type as written before the colon.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -13,6 +13,11 @@ pub fn is_format_character(character: char) -> bool {
         )
 }
 
+/// Whether it is a control character or a format character.
+pub fn is_invisible(character: char) -> bool {
+    character.is_control() || is_format_character(character)
+}
+
 /// The first format character that the name does not need. Persian and Indic words and many emoji need
 /// joiners, but next to ASCII a joiner only disguises a name.
 pub(super) fn needless_format_character(name: &str) -> Option<char> {

@@ -15,7 +15,7 @@ mod tag;
 mod uuid;
 
 pub use folder::{Folder, SecretPathError};
-pub use format_character::is_format_character;
+pub use format_character::{is_format_character, is_invisible};
 pub use full_name::{FullName, NameError, NamespacePath, SecretName, StoreName, StorePath};
 pub use homograph::misleading_character;
 pub use pattern::{Pattern, matches_glob};

@@ -22,7 +22,7 @@ use conclave_cli_io::{
 };
 use conclave_cli_tasks::effective;
 use conclave_client::ClientError;
-use conclave_proto::tasks::effective::{AccessChanges, ChangeQuery, GroupChange};
+use conclave_proto::tasks::effective::{AccessChanges, ChangeQuery, GroupChange, NewAlias};
 use futures::FutureExt;
 use members::{Member, MemberFinder};
 use serde::{Deserialize, Serialize};
@@ -257,7 +257,10 @@ impl Create {
         let mut alias = None;
         if let (Some(external_name), Some(auth)) = (&self.external, &self.auth) {
             let accessor = MountPath::auth(auth)?.require(session).await?.accessor;
-            alias = Some(json!({"name": external_name, "mount_accessor": accessor}));
+            alias = Some(NewAlias {
+                name: external_name.clone(),
+                mount_accessor: accessor,
+            });
             body.insert("type".to_owned(), "external".into());
         }
         let mut lists = BTreeMap::<&str, BTreeSet<String>>::new();
@@ -272,16 +275,21 @@ impl Create {
                 .or_default()
                 .insert(checked_policy(session, name).await?);
         }
+        let mut change = change_of(name, &lists);
+        change
+            .new_aliases
+            .extend(alias.clone().map(|alias| (name.clone(), alias)));
+        let changes = preview(session, change).await;
         body.extend(
             lists
                 .into_iter()
                 .map(|(field, list)| (field.to_owned(), json!(list))),
         );
-        let result: Value = session
+        let mut result: Value = session
             .send(VaultRequest::write(&route(name), &body))
             .await?
             .data()?;
-        if let Some(mut alias) = alias {
+        if let Some(mut alias) = alias.map(|alias| json!(alias)) {
             alias["canonical_id"] = result["id"].clone();
             if let Err(error) = session
                 .send(VaultRequest::write("identity/group-alias", &alias))
@@ -299,6 +307,8 @@ impl Create {
                 return Err(error);
             }
         }
+        effective::note_changes(&changes, format);
+        result["access_changes"] = json!(changes);
         format.print(&result, || format!("The group {subject} is created."))
     }
 }

@@ -21,7 +21,9 @@ use conclave_cli_io::{
     output::{Format, print_stderr},
     write_mode::{Create, WriteMode},
 };
+use conclave_cli_tasks::effective;
 use conclave_client::ClientError;
+use conclave_proto::tasks::effective::{AccessChanges, ChangeQuery, PolicyChange};
 use futures::FutureExt;
 use holders::Holders;
 use serde::Deserialize;
@@ -202,6 +204,10 @@ impl Write {
             Lookup::Missing | Lookup::Denied => None,
         };
         let holders = Holders::find(session, &name).await?;
+        let changes = match outcome {
+            "unchanged" => AccessChanges::default(),
+            _ => preview(session, &name, &text, &holders).await,
+        };
         if matches!(outcome, "updated" | "written") && holders.may_exist() {
             let question = format!("{}\nReplace the policy {subject}?", holders.describe());
             self.confirmation.ask_on_terminal(&question)?;
@@ -210,8 +216,9 @@ impl Write {
             self.store(session, mode, &name, &text, stored_policy.as_ref())
                 .await?;
         }
+        effective::note_changes(&changes, format);
         let expiry = stored_policy.and_then(|policy| policy.expiration);
-        let result = json!({"name": name, "outcome": outcome, "expires_at": expiry, "holders": holders});
+        let result = json!({"name": name, "outcome": outcome, "expires_at": expiry, "holders": holders, "access_changes": changes});
         format.print(&result, || {
             let expiry = expiry
                 .map(|time| format!(" It expires at {time}."))
@@ -278,6 +285,7 @@ async fn delete(
     }
     let condition = if_it_existed(matches!(lookup, Lookup::Found(_)));
     let holders = Holders::find(session, name).await?;
+    let changes = preview(session, name, "", &holders).await;
     confirmation.require(&format!(
         "{}\nDelete the policy {subject}? Its text cannot be restored.",
         holders.describe()
@@ -285,8 +293,9 @@ async fn delete(
     session
         .send(VaultRequest::delete(&policy_path(name)).idempotent())
         .await?;
+    effective::note_changes(&changes, format);
     format.print(
-        &json!({"name": name, "deleted": true, "holders": holders}),
+        &json!({"name": name, "deleted": true, "holders": holders, "access_changes": changes}),
         || {
             let effect = match holders.may_exist() {
                 true => format!(
@@ -298,6 +307,26 @@ async fn delete(
             format!("The policy {subject} is deleted{condition}.{effect}")
         },
     )
+}
+
+/// Who would gain and lose what by this text, which is empty for a deletion.
+async fn preview(session: &VaultSession, name: &str, text: &str, holders: &Holders) -> AccessChanges {
+    if !holders.may_exist() {
+        return AccessChanges::default();
+    }
+    let policy = Some(PolicyChange {
+        name: name.to_owned(),
+        text: text.to_owned(),
+        compare_with: Vec::new(),
+    });
+    effective::preview(
+        session,
+        &ChangeQuery {
+            policy,
+            ..ChangeQuery::default()
+        },
+    )
+    .await
 }
 
 /// Whether the caller can tell that a policy does not exist.

@@ -1,15 +1,38 @@
-//! Rejects a `--revoke` whose access would remain through a policy that was given with `--policy`.
+//! Checks whether the access that `--revoke` names remains through a policy.
 
-use super::{AccessChange, PrefixNames, as_directory, full_path};
+use super::{AccessChange, PrefixNames, as_directory, full_path, without_level};
 use conclave_cli_connection::vault::{VaultRequest, VaultSession};
 use conclave_cli_io::CliError;
 use conclave_proto::tasks::{
-    Access, AccessLevel, Grant,
-    effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, TokenQuery},
+    AUDIT_PATH, Access, AccessLevel, Grant,
+    effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, EffectiveRow, TokenQuery},
 };
 use serde_json::json;
 
 impl AccessChange {
+    /// Whether it revokes something, and `access` certainly has none of that.
+    pub(crate) fn is_gone(&self, names: &PrefixNames, access: &EffectiveAccess) -> bool {
+        let Some(rows) = access.rows.as_ref().filter(|_| access.unknown.is_empty()) else {
+            return false;
+        };
+        let lacks = |path: &str| {
+            let path = as_directory(&names.namespace) + path;
+            !rows.iter().any(|row| may_reach(row, &path))
+        };
+        let is_gone = |text: &String| match text.split_once(' ') {
+            Some(("policy", name)) => !access.policies.contains(name),
+            Some(("use", path)) => lacks(path),
+            _ if *text == names.describe_grant(&Grant::Auditor {}) => lacks(AUDIT_PATH),
+            _ => {
+                let entry = self
+                    .grants
+                    .entry(names, without_level(text).unwrap_or(text), AccessLevel::Read);
+                entry.is_ok_and(|entry| lacks(&full_path(&names.directory(&entry))))
+            }
+        };
+        !self.revoke.is_empty() && self.revoke.iter().all(is_gone)
+    }
+
     /// A policy that the command names again remains on purpose. One that the caller may not read does not block the removal.
     pub(crate) async fn check_policies(
         &self,
@@ -26,9 +49,7 @@ impl AccessChange {
             match (grant, self.revoke.contains(&line)) {
                 (Grant::Policy { name }, false) if !named.contains(grant) => policies.push(name.clone()),
                 (Grant::Use { path }, true) => probes.push((line, path.clone(), AccessLevel::Read)),
-                (Grant::Auditor {}, true) => {
-                    probes.push((line, "sys/conclave/audit".to_owned(), AccessLevel::Read))
-                }
+                (Grant::Auditor {}, true) => probes.push((line, AUDIT_PATH.to_owned(), AccessLevel::Read)),
                 _ => {}
             }
         }
@@ -101,4 +122,14 @@ impl AccessChange {
         }
         Ok(())
     }
+}
+
+/// Whether a row may allow something at this path from the root namespace, or below it.
+fn may_reach(row: &EffectiveRow, path: &str) -> bool {
+    let (pattern, directory) = (format!("{}{}", row.mount, row.pattern), as_directory(path));
+    !row.operations.is_empty()
+        && match pattern.split_once(['*', '+']) {
+            Some((start, _)) => start.starts_with(&directory) || directory.starts_with(start),
+            None => as_directory(&pattern).starts_with(&directory),
+        }
 }

@@ -217,11 +217,16 @@ impl Password {
             && user.is_caller(session).await
         {
             if !io::stdin().is_terminal() {
-                session.warn("to change your own password, give the current one with --current-file");
-            } else {
-                request.current_password = Some(self.read_current()?);
-                result = run_task(session, "users/password", &request).await;
+                let message =
+                    "to change your own password, give the current one with --current-file".to_owned();
+                return Err(match result {
+                    Err(CliError::Client(ClientError::NotFound(_))) => ClientError::NotFound(message),
+                    _ => ClientError::Denied(message),
+                }
+                .into());
             }
+            request.current_password = Some(self.read_current()?);
+            result = run_task(session, "users/password", &request).await;
         }
         if let Err(CliError::Client(ClientError::NotFound(message))) = &result
             && let Some(advice) = user.other_login(session, "password").await?

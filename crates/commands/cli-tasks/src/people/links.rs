@@ -53,6 +53,7 @@ impl LinkArgs {
                 person,
                 login,
             } = result;
+            effective::warn_of_widening(session, report.access_changes.as_ref());
             let mut lines: Vec<String> = report.warnings.iter().map(|warning| one_line(warning)).collect();
             lines.push(effective::changes_text(report.access_changes.as_ref(), true));
             lines.push(one_line(&format!(

@@ -244,8 +244,7 @@ fn checklist(result: &OffboardResult, mounts: &[MountDescription]) -> String {
     };
     let mut text = format!("Secrets to rotate:{list}");
     for identity in result
-        .person
-        .certificate_principals
+        .other_exposure_identities
         .iter()
         .chain([&result.exposure_identity])
     {

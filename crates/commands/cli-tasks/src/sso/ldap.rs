@@ -1,6 +1,6 @@
 //! `conclave sso ldap`.
 
-use super::{delete::Deletion, print_test_login};
+use super::{AdminUsers, delete::Deletion, print_test_login};
 use crate::{
     input_files::read_ca,
     report::{print_result, properties, query, run_task, state_name, status_text},
@@ -100,6 +100,8 @@ pub(super) struct LdapSetup {
     /// Remove all groups of administrators
     #[arg(long, conflicts_with = "admin_group")]
     no_admin_group: bool,
+    #[command(flatten)]
+    admin_users: AdminUsers,
     /// The path of the auth method. Default: ldap
     #[arg(long = "auth-mount", alias = "path", value_name = "PATH")]
     path: Option<String>,
@@ -209,6 +211,7 @@ impl LdapSetup {
                 Some(old) if self.admin_group.is_empty() && !self.no_admin_group => old.admin_groups.clone(),
                 _ => self.admin_group.clone(),
             },
+            admin_users: self.admin_users.names(),
             path: text(&self.path, |old| &old.path),
             same_users: self.same_users,
             revision,
@@ -233,6 +236,7 @@ fn describe(settings: &DirectorySettings) -> String {
     } else {
         "the nodes' system CAs"
     };
+    let users = settings.admin_users.iter().map(crate::team::describe_user);
     properties(&[
         ("Preset", vec![state_name(settings.preset)]),
         ("Servers", settings.urls.clone()),
@@ -245,5 +249,6 @@ fn describe(settings: &DirectorySettings) -> String {
         ("Group DN", vec![settings.group_dn.clone()]),
         ("Group filter", vec![settings.group_filter.clone()]),
         ("Administrators", settings.admin_groups.clone()),
+        ("Admin users", users.collect()),
     ])
 }

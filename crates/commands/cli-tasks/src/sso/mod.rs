@@ -95,12 +95,8 @@ struct Setup {
     /// Remove all groups of administrators
     #[arg(long, conflicts_with = "admin_group")]
     no_admin_group: bool,
-    /// Make this person an administrator. They must have logged in once. Can be repeated
-    #[arg(long, value_name = "USER")]
-    admin_user: Vec<String>,
-    /// Remove all administrators that --admin-user named
-    #[arg(long, conflicts_with = "admin_user")]
-    no_admin_user: bool,
+    #[command(flatten)]
+    admin_users: AdminUsers,
     /// An address at which people open the console. Can be repeated. Default: the public address, and the former
     /// addresses or those of this command
     #[arg(long, value_name = "URL")]
@@ -131,6 +127,24 @@ struct Setup {
     dry_run: bool,
     #[command(flatten)]
     target: NamespaceArgs,
+}
+
+// No doc comment: clap would make it the description of a command.
+#[derive(Args, Debug)]
+struct AdminUsers {
+    /// Make this person an administrator. They must have logged in once. Can be repeated
+    #[arg(long, value_name = "USER")]
+    admin_user: Vec<String>,
+    /// Remove all administrators that --admin-user named
+    #[arg(long, conflicts_with = "admin_user")]
+    no_admin_user: bool,
+}
+
+impl AdminUsers {
+    /// `None` keeps them.
+    fn names(&self) -> Option<Vec<String>> {
+        Some(self.admin_user.clone()).filter(|users| self.no_admin_user || !users.is_empty())
+    }
 }
 
 impl Sso {
@@ -230,8 +244,7 @@ impl Setup {
                 .then(|| read_secret(self.client_secret_file.as_deref(), "Client secret"))
                 .transpose()?,
             admin_groups: self.admin_group.clone(),
-            admin_users: Some(self.admin_user.clone())
-                .filter(|users| self.no_admin_user || !users.is_empty()),
+            admin_users: self.admin_users.names(),
             addresses: self.console_address.clone(),
             scopes: Some(self.scopes.clone()).filter(|scopes| !scopes.is_empty()),
             groups_claim: self.groups_claim.clone().or(old_text(|old| &old.groups_claim)),

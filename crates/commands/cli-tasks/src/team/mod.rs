@@ -16,7 +16,7 @@ use conclave_cli_io::{
     output::{Format, table},
 };
 use conclave_proto::tasks::{
-    ShowRequest,
+    SetupState, ShowRequest,
     teams::{self, OtherMember, ProviderGroup, TeamRequest, TeamResult, TeamUser},
 };
 use futures::{FutureExt, future::LocalBoxFuture};
@@ -217,6 +217,11 @@ impl TeamChange {
                 .as_ref()
                 .is_some_and(|grants| old.grants.iter().any(|grant| !grants.contains(grant)));
         (request.access, request.grants, request.remove_members) = (access, grants, removed_ids);
+        request.repeats_removal = team.status.state == SetupState::Edited
+            && team
+                .effective_access
+                .as_ref()
+                .is_some_and(|access| self.access.is_gone(&names, access));
         request.revision = Some(team.status.revision);
         if takes_away && !request.dry_run {
             warn_of_widening(

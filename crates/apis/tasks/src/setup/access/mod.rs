@@ -17,7 +17,7 @@ use super::{SetupName, input, rules::Rules};
 use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
     kinds::{EngineKind, UseRoute},
-    tasks::{Access, AccessLevel, Grant},
+    tasks::{AUDIT_PATH, Access, AccessLevel, Grant},
     views::MountList,
 };
 use conclave_vault_client::objects::MountTable;
@@ -25,7 +25,6 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECRET_MOUNT: &str = "secret/";
-const AUDIT_PATH: &str = "sys/conclave/audit";
 
 /// The secrets engines that the caller can see in a namespace and below it. Paths are relative to that namespace.
 pub(crate) struct KvMounts {

@@ -1,17 +1,17 @@
-//! Single sign-on with LDAP: an LDAP auth method, and a policy for the directory's groups of administrators.
+//! Single sign-on with LDAP: an LDAP auth method, and a policy for the administrators.
 
 pub(crate) mod check;
 mod settings;
 
-use super::{administrator_rules, keep_caller_an_administrator, lockout};
+use super::administrators::{self, Administrators, keep_caller_an_administrator, lockout};
 use crate::{
     Api, TaskError,
     setup::{
         SetupName,
         auth_mounts::{AuthMount, AuthMounts},
         objects::{ExistingObject, OwnedObject},
-        plan::{Expectation, Plan, Wanted},
-        provider_groups, status,
+        plan::Plan,
+        status,
     },
 };
 use conclave_proto::tasks::{
@@ -29,15 +29,20 @@ pub async fn set_up(api: Api, request: DirectoryRequest) -> Result<DirectoryResu
 }
 
 pub async fn show(api: Api, _: EmptyRequest) -> Result<Directory, TaskError> {
-    let (settings, status, _) = status::show(&api, &SetupName::ldap()).await?;
+    let (mut settings, status, _) = status::show::<DirectorySettings>(&api, &SetupName::ldap()).await?;
+    settings.admin_users = administrators::roster(&api, &SetupName::ldap(), &settings.admin_users)
+        .await?
+        .users;
     Ok(Directory { settings, status })
 }
 
 pub async fn remove(api: Api, request: SsoRemoveRequest) -> Result<TaskReport, TaskError> {
     let mut plan = Plan::begin(&api, SetupName::ldap(), request.dry_run).await?;
+    if plan.has_policy() {
+        keep_caller_an_administrator(&api, &mut plan, &[]).await?;
+    }
     let mut auth_path = None;
     if let Some(settings) = plan.settings::<DirectorySettings>() {
-        keep_caller_an_administrator(&api, &mut plan, &[]).await?;
         let mounts = AuthMounts::read(&api, &mut plan.permissions).await?;
         if let Some(mount) = mounts.get(&settings.path) {
             if api.facts().auth_accessor.as_ref() == Some(&mount.accessor) {
@@ -58,7 +63,7 @@ pub async fn remove(api: Api, request: SsoRemoveRequest) -> Result<TaskReport, T
 }
 
 async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
-    let settings = settings::from_request(&request)?;
+    let mut settings = settings::from_request(&request)?;
     let mut plan = Plan::begin(api, SetupName::ldap(), request.dry_run).await?;
     plan.require_revision(request.revision.as_deref());
     let old: Option<DirectorySettings> = plan.settings();
@@ -72,25 +77,25 @@ async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, 
     let enable =
         json!({ "type": "ldap", "description": DESCRIPTION, "config": { "listing_visibility": "unauth" } });
     let mount = mounts.use_or_enable(&mut plan, &settings.path, enable, "--auth-mount");
-    let group_ids = provider_groups::find_or_create(api, &mut plan, &mount, &settings.admin_groups).await?;
-    keep_caller_an_administrator(api, &mut plan, &group_ids).await?;
-    let mut objects = vec![settings::config(&settings, &mount, request.bind_password)?];
+    let administrators = Administrators::plan(
+        api,
+        &mut plan,
+        &mount,
+        &settings.admin_groups,
+        request.admin_users,
+    )
+    .boxed()
+    .await?;
+    settings.admin_users.clone_from(&administrators.users);
+    let objects = vec![settings::config(&settings, &mount, request.bind_password)?];
     let was_tried = try_before_writing(api, &mut plan, &mount, &objects[0]).await?;
-    if !group_ids.is_empty() {
-        objects.push(OwnedObject::group(&plan.setup, &[], &group_ids));
-    }
     if !mount.is_listed {
         plan.warn(format!(
             "the console's login page offers this method by itself only after `conclave auth update {} --listed true`",
             mount.path
         ));
     }
-    let wanted = Wanted {
-        rules: administrator_rules(!settings.admin_groups.is_empty(), api.namespace().is_empty()),
-        settings,
-        objects,
-    };
-    let applied = plan.apply(api, Expectation::Either, wanted).await?;
+    let applied = administrators.apply(api, plan, settings, objects).await?;
     let (mut report, settings, status) = (applied.report, applied.settings, applied.status);
     if !was_tried {
         check_directory(api, &mount, &mut report).await?;

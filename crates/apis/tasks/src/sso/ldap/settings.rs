@@ -67,6 +67,7 @@ pub(super) fn from_request(request: &DirectoryRequest) -> Result<DirectorySettin
         user_filter: or_default(&request.user_filter, preset.user_filter),
         group_filter: or_default(&request.group_filter, preset.group_filter),
         admin_groups: provider_groups::validate(&request.admin_groups)?,
+        admin_users: Vec::new(),
         path: input::auth_path(&or_default(&request.path, "ldap"))?,
     };
     check(&settings)?;

@@ -27,6 +27,7 @@ use conclave_backoff::Backoff;
 use conclave_cli_init::{ClusterDirectory, DEFAULT_DIRECTORY, at};
 use conclave_client::{Client, ClientError};
 use conclave_files::durable;
+use conclave_proto::cluster_settings::CLUSTER_SETTINGS;
 use serde_json::json;
 use std::{
     ffi::OsString,
@@ -44,8 +45,6 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Has the directory's public address as of the last run, so that a change by `conclave init --amend` is noticed.
 const ADDRESS_MARKER: &str = "finish.public-address";
-/// The first state machine version with a public address.
-const PUBLIC_ADDRESS_VERSION: u32 = 15;
 
 /// Wait for a new cluster, create its recovery keys and first backup, and check it
 ///
@@ -152,7 +151,7 @@ impl Setup {
         };
         let marker = self.file(ADDRESS_MARKER);
         let last_address = fs::read_to_string(&marker).ok();
-        if leader.status().await?.rules_version < PUBLIC_ADDRESS_VERSION {
+        if leader.status().await?.rules_version < CLUSTER_SETTINGS {
             return self.report("address", "not stored, because a node runs an older version");
         }
         let mut stored_address = leader.public_address().await?;
