@@ -8,15 +8,16 @@ use crate::{
 use std::{fmt, net::IpAddr};
 
 // The tags of GeneralName.
-const OTHER_NAME: u8 = der::constructed(0);
+pub(crate) const OTHER_NAME: u8 = der::constructed(0);
 pub(crate) const EMAIL_ADDRESS: u8 = der::primitive(1);
 pub(crate) const DNS_NAME: u8 = der::primitive(2);
+pub(crate) const DIRECTORY_NAME: u8 = der::constructed(4);
 pub(crate) const URI: u8 = der::primitive(6);
 pub(crate) const IP_ADDRESS: u8 = der::primitive(7);
 /// X.400 addresses, directory names, EDI party names and registered IDs.
 const UNREAD_KINDS: [u8; 4] = [
     der::constructed(3),
-    der::constructed(4),
+    DIRECTORY_NAME,
     der::constructed(5),
     der::primitive(8),
 ];
@@ -112,7 +113,7 @@ impl OtherName {
         })
     }
 
-    fn from_content(content: &[u8]) -> Parsed<Option<Self>> {
+    pub(crate) fn from_content(content: &[u8]) -> Parsed<Option<Self>> {
         let mut reader = Reader::new(content);
         let (oid, mut wrapper) = (Oid::read(&mut reader)?, reader.enter(der::constructed(0))?);
         let value = wrapper.any()?;

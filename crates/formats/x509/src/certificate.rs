@@ -123,6 +123,12 @@ impl CertificateFields {
             .collect()
     }
 
+    pub(crate) fn extension(&self, oid: &[u8]) -> Option<&Extension> {
+        self.raw_extensions
+            .iter()
+            .find(|extension| extension.oid.as_bytes() == oid)
+    }
+
     fn allows(&self, usage: KeyUsage) -> bool {
         self.extensions.key_usage.is_empty() || self.extensions.key_usage.contains(usage)
     }

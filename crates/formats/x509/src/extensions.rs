@@ -3,6 +3,7 @@
 use crate::{
     AltNames, KeyUsage, NameConstraints, Oid, Result,
     alt_names::{URI, ascii, encode_text, encode_texts},
+    corporate_constraints::{CorporateSubtrees, explicit_policy_distance},
     der::{self, Malformed, Parsed, Reader},
     invalid, oid,
 };
@@ -68,7 +69,7 @@ pub(crate) struct ParsedExtensions {
     pub(crate) extensions: Extensions,
     pub(crate) authority_key_id: Option<Vec<u8>>,
     pub(crate) has_unread_alt_names: bool,
-    /// A critical extension that the fields do not represent completely.
+    /// A critical extension that is not understood completely.
     pub(crate) unhandled_critical: Option<Oid>,
 }
 
@@ -243,10 +244,12 @@ impl ParsedExtensions {
                 return Ok(!fields.alt_names.is_empty());
             }
             oid::NAME_CONSTRAINTS => {
-                let (constraints, has_unread) = NameConstraints::from_der(value)?;
-                fields.name_constraints = constraints;
-                return Ok(!has_unread);
+                fields.name_constraints = NameConstraints::from_der(value)?;
+                return Ok(CorporateSubtrees::from_der(value).is_ok());
             }
+            oid::POLICY_CONSTRAINTS => return Ok(explicit_policy_distance(value).is_ok()),
+            // These two only affect for which policies a verifier accepts a chain.
+            oid::POLICY_MAPPINGS | oid::INHIBIT_ANY_POLICY => {}
             _ => return Ok(false),
         }
         Ok(true)

@@ -13,6 +13,7 @@
 mod alt_names;
 mod certificate;
 mod chain;
+mod corporate_constraints;
 mod crl;
 mod der;
 mod extensions;
@@ -25,6 +26,7 @@ mod ocsp;
 mod oid;
 mod path_check;
 mod pem;
+mod renewal;
 mod request;
 mod serial_number;
 mod signature;
@@ -47,7 +49,9 @@ pub use ocsp::{
     PendingResponder,
 };
 pub use oid::Oid;
+pub use path_check::check_can_issue;
 pub use pem::{PemBundle, PrivateKeyFormat, parse_private_key, private_key_der, private_key_pem, to_pem};
+pub use renewal::changed_restrictions;
 pub use request::{CertificateRequest, create_request};
 pub use serial_number::{SerialNumber, colon_hex, parse_hex};
 pub use signature::SignatureAlgorithm;

@@ -128,6 +128,53 @@ impl Name {
         subject
     }
 
+    /// Whether it starts with `base`, as a name constraint requires.
+    pub fn is_within(&self, base: &Self) -> bool {
+        self.normalized().starts_with(&base.normalized())
+    }
+
+    /// This name, followed by a common name.
+    pub fn child(&self, common_name: &str) -> Self {
+        let own = der::only(&self.0, der::SEQUENCE).unwrap_or_default();
+        Self(der::sequence(&[
+            own,
+            &relative_name(oid::COMMON_NAME, &[common_name.to_owned()]),
+        ]))
+    }
+
+    /// This name with another last common name, unless that is empty. Other attributes keep their encoding.
+    pub fn with_common_name(&self, common_name: &str) -> Self {
+        if common_name.is_empty() || common_name == self.common_name() {
+            return self.clone();
+        }
+        let names = self.normalized();
+        let position = names
+            .iter()
+            .rposition(|name| name.iter().any(|(oid, _)| *oid == Oid::COMMON_NAME));
+        let Some(position) = position.filter(|position| names[*position].len() == 1) else {
+            return self.child(common_name);
+        };
+        let replacement = relative_name(oid::COMMON_NAME, &[common_name.to_owned()]);
+        let elements = Reader::of_sequence(&self.0).and_then(|reader| reader.all(Reader::any));
+        let mut parts: Vec<&[u8]> = elements.iter().flatten().map(|element| element.raw).collect();
+        parts[position] = &replacement;
+        Self(der::sequence(&parts))
+    }
+
+    /// The relative names as OpenSSL compares them: regardless of string types, ASCII case and repeated spaces.
+    pub(crate) fn normalized(&self) -> Vec<Vec<(Oid, String)>> {
+        let mut names = relative_names(&self.0).unwrap_or_default();
+        for attributes in &mut names {
+            for (_, value) in attributes.iter_mut() {
+                *value = Vec::from_iter(value.split_ascii_whitespace())
+                    .join(" ")
+                    .to_ascii_lowercase();
+            }
+            attributes.sort_unstable();
+        }
+        names
+    }
+
     pub(crate) fn read(reader: &mut Reader<'_>) -> Parsed<Self> {
         let der = reader.element(der::SEQUENCE)?.raw;
         relative_names(der).map(|_| Self(der.into()))

@@ -35,17 +35,13 @@ impl NameConstraints {
         *self == Self::default()
     }
 
-    /// Also returns whether there are constraints that this type cannot represent, such as on directory names.
-    pub(crate) fn from_der(der: &[u8]) -> Parsed<(Self, bool)> {
-        let (mut reader, mut has_unread) = (Reader::of_sequence(der)?, false);
-        let mut read = |number| {
-            let content = reader.optional(der::constructed(number))?.unwrap_or_default();
-            Subtrees::from_content(content, &mut has_unread)
-        };
+    /// Skips the constraints that this type cannot represent, such as on directory names.
+    pub(crate) fn from_der(der: &[u8]) -> Parsed<Self> {
+        let mut reader = Reader::of_sequence(der)?;
+        let mut read =
+            |number| Subtrees::from_content(reader.optional(der::constructed(number))?.unwrap_or_default());
         let (permitted, excluded) = (read(0)?, read(1)?);
-        reader
-            .finish()
-            .map(|()| (Self { permitted, excluded }, has_unread))
+        reader.finish().map(|()| Self { permitted, excluded })
     }
 
     /// No bytes if there are no constraints.
@@ -103,7 +99,7 @@ impl NameConstraints {
     }
 }
 
-fn check_name<T: Display>(
+pub(crate) fn check_name<T: Display>(
     kind: &str,
     name: &str,
     [permitted, excluded]: [&[T]; 2],
@@ -130,7 +126,7 @@ fn check_name<T: Display>(
 }
 
 impl Subtrees {
-    fn from_content(content: &[u8], has_unread: &mut bool) -> Parsed<Self> {
+    fn from_content(content: &[u8]) -> Parsed<Self> {
         let (mut reader, mut subtrees) = (Reader::new(content), Self::default());
         while !reader.is_empty() {
             let base = reader.enter(der::SEQUENCE)?.any()?;
@@ -146,7 +142,7 @@ impl Subtrees {
                         .ip_ranges
                         .push(range.map_err(|_| Malformed("an IP range has an invalid mask"))?);
                 }
-                _ => *has_unread = true,
+                _ => {}
             }
         }
         match subtrees.find_invalid() {

@@ -25,7 +25,9 @@ pub(crate) const DOMAIN_COMPONENT: &[u8] = &[0x09, 0x92, 0x26, 0x89, 0x93, 0xf2,
 // Extensions: 2.5.29
 pub(crate) const SUBJECT_KEY_ID: &[u8] = &[0x55, 29, 14];
 pub(crate) const KEY_USAGE: &[u8] = &[0x55, 29, 15];
+pub(crate) const PRIVATE_KEY_USAGE_PERIOD: &[u8] = &[0x55, 29, 16];
 pub(crate) const SUBJECT_ALT_NAME: &[u8] = &[0x55, 29, 17];
+pub(crate) const ISSUER_ALT_NAME: &[u8] = &[0x55, 29, 18];
 pub(crate) const BASIC_CONSTRAINTS: &[u8] = &[0x55, 29, 19];
 pub(crate) const CRL_NUMBER: &[u8] = &[0x55, 29, 20];
 pub(crate) const CRL_REASON: &[u8] = &[0x55, 29, 21];
@@ -33,9 +35,18 @@ pub(crate) const DELTA_CRL_INDICATOR: &[u8] = &[0x55, 29, 27];
 pub(crate) const NAME_CONSTRAINTS: &[u8] = &[0x55, 29, 30];
 pub(crate) const CRL_DISTRIBUTION_POINTS: &[u8] = &[0x55, 29, 31];
 pub(crate) const POLICIES: &[u8] = &[0x55, 29, 32];
+pub(crate) const ANY_POLICY: &[u8] = &[0x55, 29, 32, 0];
+pub(crate) const POLICY_MAPPINGS: &[u8] = &[0x55, 29, 33];
 pub(crate) const AUTHORITY_KEY_ID: &[u8] = &[0x55, 29, 35];
+pub(crate) const POLICY_CONSTRAINTS: &[u8] = &[0x55, 29, 36];
 pub(crate) const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 29, 37];
 pub(crate) const FRESHEST_CRL: &[u8] = &[0x55, 29, 46];
+pub(crate) const INHIBIT_ANY_POLICY: &[u8] = &[0x55, 29, 54];
+
+// Active Directory Certificate Services: 1.3.6.1.4.1.311.21
+pub(crate) const MICROSOFT_CA_VERSION: &[u8] = &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 21, 1];
+pub(crate) const MICROSOFT_PREVIOUS_CA_HASH: &[u8] = &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 21, 2];
+pub(crate) const MICROSOFT_APPLICATION_POLICIES: &[u8] = &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 21, 10];
 
 // PKIX: 1.3.6.1.5.5.7
 pub(crate) const AUTHORITY_INFO_ACCESS: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 1, 1];

@@ -22,16 +22,35 @@ pub(crate) fn check(new: &CertificateFields, chain: &[&Certificate]) -> Result<(
         )));
     }
     check_new_path_length(new, issuer)?;
+    let mut budget = COMPARISON_LIMIT;
+    find_path(chain, |ca, depth| {
+        check_names(ca, new, &mut budget)?;
+        ca.check_policy(depth, issuer, new)
+    })
+}
 
+/// Fails if a chain, which starts with the issuer, allows no certificate at all.
+pub fn check_can_issue(chain: &[&Certificate]) -> Result<()> {
+    match chain {
+        [] => Err(KeyError::Internal("the chain is empty")),
+        _ => find_path(chain, |_, _| Ok(())),
+    }
+}
+
+/// Searches for a path whose CAs can all sign, and pass `check` at their depth.
+fn find_path(
+    chain: &[&Certificate],
+    mut check: impl FnMut(&Certificate, u32) -> std::result::Result<(), String>,
+) -> Result<()> {
     // The search is breadth-first, so it reaches each CA by its shortest path, which is the best for its path length.
     let has_root = chain.iter().any(|certificate| certificate.is_self_issued());
     let mut is_reached = vec![false; chain.len()];
     is_reached[0] = true;
     let mut queue = VecDeque::from([(0_usize, 0_u32)]);
-    let (mut first_error, mut budget) = (None, COMPARISON_LIMIT);
+    let mut first_error = None;
     while let Some((index, depth)) = queue.pop_front() {
         let ca = chain[index];
-        if let Err(reason) = check_ca(ca, depth, new, &mut budget) {
+        if let Err(reason) = check_ca(ca, depth).and_then(|()| check(ca, depth)) {
             let subject = quote(&ca.subject.to_string());
             first_error.get_or_insert(format!(
                 "the CA {subject} is not authorized to sign this certificate: {reason}"
@@ -67,12 +86,7 @@ fn check_new_path_length(new: &CertificateFields, issuer: &Certificate) -> Resul
 }
 
 /// `depth` is the number of CAs between `ca` and the new certificate.
-fn check_ca(
-    ca: &Certificate,
-    depth: u32,
-    new: &CertificateFields,
-    budget: &mut usize,
-) -> std::result::Result<(), String> {
+fn check_ca(ca: &Certificate, depth: u32) -> std::result::Result<(), String> {
     if let Some(oid) = &ca.unhandled_critical_extension {
         return Err(format!("it has an unhandled critical extension ({oid})"));
     }
@@ -84,6 +98,15 @@ fn check_ca(
             "too many intermediates for its path length constraint of {limit}"
         ));
     }
+    Ok(())
+}
+
+fn check_names(
+    ca: &Certificate,
+    new: &CertificateFields,
+    budget: &mut usize,
+) -> std::result::Result<(), String> {
+    ca.check_corporate_names(new, budget)?;
     let constraints = &ca.extensions.name_constraints;
     if constraints.is_empty() {
         return Ok(());

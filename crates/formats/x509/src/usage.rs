@@ -86,6 +86,10 @@ impl KeyUsage {
         self.0 & usages.0 == usages.0
     }
 
+    pub fn without(self, usages: Self) -> Self {
+        Self(self.0 & !usages.0)
+    }
+
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
