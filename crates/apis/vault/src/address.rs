@@ -5,6 +5,7 @@
 
 use super::{
     audit_path,
+    authenticate::token_from_headers,
     backend::{Backend, Backends},
     errors::VaultError,
     paths,
@@ -18,7 +19,7 @@ use axum::{
 use conclave_api::{AppState, nested::Responder};
 use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
 use conclave_identity::PreconditionGranularity;
-use conclave_proto::audit_entry::AuditedVaultRequest;
+use conclave_proto::{audit_entry::AuditedVaultRequest, session::SESSION_HEADER};
 use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace, PathResolution, ResolvedPath},
     operations::OperationError,
@@ -118,13 +119,28 @@ impl RequestTarget {
         let namespace_path = headers.get(NAMESPACE).map(|value| value.as_bytes());
         let namespace_path =
             str::from_utf8(namespace_path.unwrap_or_default()).map_err(|_| VaultError::NoSuchNamespace)?;
-        Self::resolve(
+        let target = Self::resolve(
             app,
             backends,
             namespace_path,
             &paths::percent_decode_path(encoded_path)?,
         )
-        .await
+        .await?;
+        // Verifiers send no credential, so a caller with one means the mount that has the path now.
+        if target.mounted.is_some()
+            && (token_from_headers(headers).is_some() || headers.contains_key(SESSION_HEADER))
+        {
+            return Ok(target);
+        }
+        for backend in backends.0 {
+            if let Some(forwarding) = backend.forwarding
+                && (forwarding.may_apply)(&target)
+                && let Some(path) = (forwarding.destination)(app, &target).await?
+            {
+                return Box::pin(Self::resolve(app, backends, "", &path)).await;
+            }
+        }
+        Ok(target)
     }
 
     /// Resolves a path, starting in the namespace `namespace_path`.

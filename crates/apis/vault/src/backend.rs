@@ -3,7 +3,7 @@
 //! This crate learns everything about a backend from its [`Backend`]. The root crate lists them all, in `src/backends.rs`.
 
 use crate::{
-    address::MountAddress,
+    address::{MountAddress, RequestTarget},
     engine_leases::RevokeLeased,
     errors::VaultError,
     fields::Fields,
@@ -44,6 +44,8 @@ pub struct Backend {
     pub accessor_field: Option<&'static str>,
     /// For a path within the mount that Vault lacks, returns Vault's path whose `deny` also applies to it.
     pub vault_path: fn(&str) -> Option<String>,
+    /// Set if a moved mount keeps serving public routes at its former paths.
+    pub forwarding: Option<Forwarding>,
     /// Its periodic jobs.
     pub jobs: &'static [MountJob],
     /// Returns the requests that use, reveal, change or delete the key with this name, for the `access` report. Those with the
@@ -59,6 +61,18 @@ pub struct Backend {
     /// Set for auth methods only.
     pub auth: Option<AuthMethod>,
 }
+
+/// Finds the moved mount that a request is for. The request is then authorized, limited and audited at that mount's path.
+#[derive(Clone, Copy)]
+pub struct Forwarding {
+    /// A cheap check that rules out most requests.
+    pub may_apply: fn(&RequestTarget) -> bool,
+    pub destination: ForwardedPath,
+}
+
+/// Returns a request's new path from the root namespace, if it has one.
+pub type ForwardedPath =
+    for<'a> fn(&'a AppState, &'a RequestTarget) -> BoxFuture<'a, Result<Option<String>, OperationError>>;
 
 /// A request that concerns one key.
 pub struct KeyRequest {
@@ -136,6 +150,7 @@ impl Backend {
             base64_prefix: None,
             accessor_field: None,
             vault_path: |_| None,
+            forwarding: None,
             jobs: &[],
             key_requests: |_| Vec::new(),
             revoke_leased: None,

@@ -113,12 +113,7 @@ impl Issuer {
 
     /// The URLs for the certificates that it signs.
     pub(crate) fn urls(&self) -> Result<IssuerUrls, VaultError> {
-        let settings = if self.url_settings.is_empty() {
-            &self.authority.urls
-        } else {
-            &self.url_settings
-        };
-        settings.fill(&self.authority.cluster, &self.id)
+        self.authority.urls_of(self)
     }
 }
 

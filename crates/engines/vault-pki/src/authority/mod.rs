@@ -7,11 +7,13 @@
 //! |---|---|
 //! | `issuer` | an issuer and its settings |
 //! | `urls` | the URLs in certificates, and their templates |
+//! | `moves` | serves those URLs at the former paths of a mount |
 //! | `edit` | changes of the record |
 //! | `private_keys` | stores, finds and removes private keys |
 
 mod edit;
 mod issuer;
+pub(crate) mod moves;
 pub(crate) mod private_keys;
 mod urls;
 
@@ -29,7 +31,7 @@ use conclave_vault::{
     errors::{VaultError, invalid},
     logins::names::is_valid_name,
 };
-use conclave_x509::SubjectKey;
+use conclave_x509::{IssuerUrls, SubjectKey};
 use futures::{FutureExt, future::BoxFuture};
 use serde::{Deserialize, Serialize};
 use std::{ops::Deref, sync::Arc};
@@ -72,6 +74,9 @@ pub(crate) struct CaKey {
     #[serde(with = "stored_public_key")]
     pub(crate) public_key: SubjectKey,
     pub(crate) created_ms: u64,
+    /// `None` if it was stored before state machine version 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) is_imported: Option<bool>,
 }
 
 impl Authority {
@@ -144,6 +149,12 @@ impl AuthorityRecord {
     /// The issuer with this ID or name, or the default one.
     pub(crate) fn issuer_record(&self, reference: &str) -> Result<&IssuerRecord, VaultError> {
         Ok(&self.issuers[self.issuer_index(reference)?])
+    }
+
+    /// The URLs for the certificates that an issuer signs.
+    pub(crate) fn urls_of(&self, issuer: &IssuerRecord) -> Result<IssuerUrls, VaultError> {
+        let own_settings = Some(&issuer.url_settings).filter(|settings| !settings.is_empty());
+        own_settings.unwrap_or(&self.urls).fill(&self.cluster, &issuer.id)
     }
 
     fn issuer_index(&self, reference: &str) -> Result<usize, VaultError> {

@@ -8,7 +8,7 @@ use crate::{
     errors::{is_changing, is_rejection, key_error, retry_on_change},
     scope::Scope,
 };
-use conclave_cluster::model::Version;
+use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Version};
 use conclave_jobs::JobSchedule;
 use conclave_key_algorithms::KeyMaterial;
 use conclave_service::{
@@ -83,6 +83,8 @@ pub(crate) async fn store(
         name: name.to_owned(),
         public_key,
         created_ms: record.created_ms,
+        is_imported: (app.cluster.state_machine_version() >= CLUSTER_SETTINGS)
+            .then_some(matches!(origin, Origin::Imported)),
     })
 }
 
