@@ -1,13 +1,16 @@
 //! `config/acme`: whether a mount serves ACME, for which roles and issuers, and how it validates.
 
 use crate::{
-    authority::Authority,
+    authority::{Authority, moves},
     roles::{self, FoundRole},
     scope::Scope,
 };
 use conclave_api::ApiResponse;
 use conclave_catalog::registry::Record;
-use conclave_cluster::model::Action::{Info, Put};
+use conclave_cluster::{
+    apply::CLUSTER_SETTINGS,
+    model::Action::{Info, Put},
+};
 use conclave_connector::{AddressPolicy, Resolver};
 use conclave_service::operations::OperationError;
 use conclave_types::plaintext;
@@ -20,7 +23,10 @@ use conclave_vault::{
         Fields, Kind, Table,
         codec::{Codec, Flag, Millis, Text, Texts},
     },
-    logins::{names::record_name, networks, records},
+    logins::{
+        names::{is_valid_name, record_name},
+        networks, records,
+    },
     routes::RouteSpec,
     setting,
 };
@@ -34,7 +40,7 @@ const RECORD_NAME: &str = "acme";
 const EVERYTHING: &str = "*";
 const SIGN_VERBATIM: &str = "sign-verbatim";
 const FORBID: &str = "forbid";
-/// The maximum length of `allowed_roles` and `allowed_issuers`.
+/// The maximum length of a list of roles or issuers.
 const NAMES_MAX: usize = 1_024;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -47,6 +53,11 @@ pub(super) struct AcmeConfig {
     default_directory_policy: String,
     dns_resolver: String,
     pub(super) binding_policy: BindingPolicy,
+    /// These two lists need state machine version 15.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    exempt_roles: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    bound_roles: Vec<String>,
     pub(super) max_ttl_ms: u64,
     permitted_networks: Vec<IpNet>,
     excluded_networks: Vec<IpNet>,
@@ -94,6 +105,8 @@ const SETTINGS: Table<AcmeConfig> = Table::new(&[
         AcmeConfig.binding_policy,
         "Which accounts need an external account binding: `not-required`, `new-account-required` or `always-required`."
     ),
+    setting!("eab_exempt_roles", Texts, AcmeConfig.exempt_roles, "The roles for which `eab_policy` is `not-required`.").omitted_if_empty(),
+    setting!("eab_required_roles", Texts, AcmeConfig.bound_roles, "The roles for which `eab_policy` is `always-required`.").omitted_if_empty(),
     setting!("max_ttl", Millis, AcmeConfig.max_ttl_ms, "The longest lifetime of a certificate. Default: 90 days."),
     setting!(
         "challenge_permitted_ip_ranges",
@@ -121,6 +134,8 @@ impl Default for AcmeConfig {
             default_directory_policy: SIGN_VERBATIM.to_owned(),
             dns_resolver: String::new(),
             binding_policy: BindingPolicy::Optional,
+            exempt_roles: Vec::new(),
+            bound_roles: Vec::new(),
             max_ttl_ms: 90 * 24 * 60 * 60 * 1_000,
             permitted_networks: Vec::new(),
             excluded_networks: Vec::new(),
@@ -180,6 +195,16 @@ impl AcmeConfig {
         }
     }
 
+    /// This configuration with the binding policy of a role.
+    pub(super) fn for_role(mut self: Arc<Self>, role: &FoundRole) -> Arc<Self> {
+        if self.bound_roles.contains(&role.name) {
+            Arc::make_mut(&mut self).binding_policy = BindingPolicy::ForAllAccounts;
+        } else if self.exempt_roles.contains(&role.name) {
+            Arc::make_mut(&mut self).binding_policy = BindingPolicy::Optional;
+        }
+        self
+    }
+
     pub(super) fn allows_issuer(&self, authority: &Authority, issuer_id: &str) -> bool {
         let mut issuers = self
             .allowed_issuers
@@ -218,6 +243,21 @@ impl AcmeConfig {
                     name,
                     format!("it must be * alone, or 1 to {NAMES_MAX} names"),
                 ));
+            }
+        }
+        for (name, list, other_list) in [
+            ("eab_exempt_roles", &self.exempt_roles, &self.bound_roles),
+            ("eab_required_roles", &self.bound_roles, &self.exempt_roles),
+        ] {
+            if list.len() > NAMES_MAX
+                || list
+                    .iter()
+                    .any(|role| !is_valid_name(role) || other_list.contains(role))
+            {
+                let reason = format!(
+                    "it must have at most {NAMES_MAX} names of roles, and no role can have two policies"
+                );
+                return Err(VaultError::field(name, reason));
             }
         }
         let has_role = self.default_role().is_some_and(|name| !name.is_empty());
@@ -282,19 +322,13 @@ impl AcmeConfig {
     }
 }
 
-/// A wrong `path` sends clients where nothing can tell them why they fail, for example after the mount was moved.
+/// A wrong `path` sends clients where nothing can tell them why they fail.
 fn path_warning(call: &Call, url: &str) -> Option<String> {
-    let segments = [
-        "/v1",
-        call.address.namespace.path.as_str(),
-        call.address.mount_path().trim_end_matches('/'),
-    ];
-    let segments: Vec<&str> = segments
-        .into_iter()
-        .filter(|segment| !segment.is_empty())
-        .collect();
-    let suffix = segments.join("/");
-    (!url.trim_end_matches('/').ends_with(&suffix)).then(|| {
+    let mount = &call.address.mounted;
+    let to_suffix = |path: &String| format!("/v1/{}", mount.namespace.path_of(path.trim_end_matches('/')));
+    let is_served = moves::paths(mount).any(|path| url.trim_end_matches('/').ends_with(&to_suffix(path)));
+    (!is_served).then(|| {
+        let suffix = to_suffix(&mount.path);
         format!(
             "path in config/cluster is {url:?}, and ACME clients send their requests there. Unless a proxy rewrites them, \
              it must end in {suffix}"
@@ -371,6 +405,9 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let authority = Authority::current(Scope::of(&call)).await?;
     let update = |config: Option<&AcmeConfig>| config.cloned().unwrap_or_default().updated(&fields);
     let config = update(Some(&*AcmeConfig::local(&call).await?))?;
+    if !config.exempt_roles.is_empty() || !config.bound_roles.is_empty() {
+        call.require_version(CLUSTER_SETTINGS).await?;
+    }
     // ACME can always be disabled, also after one of its roles was deleted.
     if config.is_enabled {
         config.check_references(&call, &authority).await?;
@@ -378,6 +415,12 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     records::change(&call, RECORD_NAME, update).await?;
     let mut warnings = fields.warnings(&SETTINGS.fields());
     warnings.extend(config.warnings(&call, &authority));
+    if fields.has("eab_policy") && !fields.has("eab_exempt_roles") && !config.exempt_roles.is_empty() {
+        warnings.push(format!(
+            "these roles still need no binding (eab_exempt_roles): {}",
+            config.exempt_roles.join(", ")
+        ));
+    }
     Ok(envelope::ok_with_warnings(
         &call.caller,
         &SETTINGS.render(&config),

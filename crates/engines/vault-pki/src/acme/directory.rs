@@ -79,7 +79,7 @@ impl<'a> DirectorySettings<'a> {
         }
         Ok(Self {
             base_url: format!("{}/{path}", authority.cluster.path.trim_end_matches('/')),
-            config,
+            config: config.for_role(&role),
             path,
             resource,
             role,

@@ -5,7 +5,7 @@ use super::{
     response::{AcmeError, located, with_link},
     stored::{StoredOrder, new_id},
 };
-use crate::authority::Usage;
+use crate::{authority::Usage, scope::Scope, signing::check_chain};
 use conclave_acme::{
     Identifier, ORDER_LIFETIME_MS, Order, Problem, ProblemType, RateLimit, SharedLimit, Status,
     messages::NewOrder,
@@ -106,6 +106,7 @@ pub(super) async fn create(request: &Request<'_>) -> Result<ApiResponse, AcmeErr
         }
     }
     directory.issuer.check_usage(Usage::Issuing)?;
+    check_chain(Scope::of(directory.call), &directory.issuer).await?;
     directory.limit(RateLimit::Orders)?;
     let limit = SharedLimit {
         key: "orders_per_mount",

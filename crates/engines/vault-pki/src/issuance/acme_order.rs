@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     authority::{Issuer, NotAfterBehavior},
-    roles::{FoundRole, NameRules},
+    roles::{FoundRole, NameRules, names::COMMON_NAME_CHARACTERS_MAX},
     scope::Scope,
 };
 use conclave_certificates::Batch;
@@ -15,9 +15,6 @@ use conclave_vault::{call::Call, errors::VaultError, identity::TemplateValues};
 use conclave_x509::{AltNames, CertificateRequest, Oid, Subject};
 use futures::{FutureExt, future::BoxFuture};
 use std::{net::IpAddr, time::Duration};
-
-/// RFC 5280's limit.
-const COMMON_NAME_BYTES_MAX: usize = 64;
 
 /// An order whose CSR has exactly the names that its account has proven.
 pub(crate) struct AcmeOrder<'a> {
@@ -46,7 +43,11 @@ pub(crate) fn sign_for_acme<'a, B>(
 async fn sign(scope: Scope<'_>, order: AcmeOrder<'_>) -> Result<IssuedCertificate, VaultError> {
     let role = &order.role.role;
     role.check_key(&order.csr.public_key)?;
-    let (common_name, alt_names) = names(order.csr, role.require_cn);
+    let (mut common_name, alt_names) = names(order.csr, role.require_cn);
+    // An order is for its alternative names, and some clients repeat the first one however long it is.
+    if role.enforce_rfc5280 && common_name.len() > COMMON_NAME_CHARACTERS_MAX {
+        common_name.clear();
+    }
     let subject = Subject {
         common_name,
         ..role.subject.clone()
@@ -99,7 +100,7 @@ fn names(csr: &CertificateRequest, requires_common_name: bool) -> (String, AltNa
         let short_name = names
             .dns_names
             .iter()
-            .find(|name| name.len() <= COMMON_NAME_BYTES_MAX);
+            .find(|name| name.len() <= COMMON_NAME_CHARACTERS_MAX);
         common_name = short_name.cloned().unwrap_or_default();
     }
     names.dns_names.sort_unstable();

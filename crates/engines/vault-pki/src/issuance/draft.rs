@@ -4,7 +4,8 @@ use super::lifetime::Lifetime;
 use crate::{
     authority::{Issuer, NotAfterBehavior},
     errors::key_error,
-    roles::{FoundRole, Role, Usages},
+    revocation::record_unstored,
+    roles::{FoundRole, Role, Usages, enforce_rfc5280},
     scope::Scope,
     signing::{CertificateOrder, ms_to_seconds, sign_certificate},
 };
@@ -92,7 +93,7 @@ impl Draft {
         let (content, issuer) = (self.content, self.issuer);
         let signer = &issuer.certificate.public_key;
         let algorithm = SignatureAlgorithm::select(signer, content.signature_bits, content.use_pss);
-        let template = CertificateTemplate {
+        let mut template = CertificateTemplate {
             serial_number: SerialNumber::random().map_err(key_error)?,
             subject: content.subject,
             public_key,
@@ -103,7 +104,11 @@ impl Draft {
                 ..content.extensions
             },
         };
+        if self.role.role.enforce_rfc5280 {
+            enforce_rfc5280(&mut template)?;
+        }
         self.preconditions.extend(self.role.unchanged);
+        let is_stored = self.storage.is_some();
         let order = CertificateOrder {
             template: &template,
             algorithm: algorithm.map_err(key_error)?,
@@ -112,6 +117,9 @@ impl Draft {
             storage: self.storage,
         };
         let certificate = sign_certificate(scope, &issuer, order).await?;
+        if !is_stored {
+            record_unstored(scope, not_after).await?;
+        }
         Ok(IssuedCertificate {
             certificate,
             issuer,

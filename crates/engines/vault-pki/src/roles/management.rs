@@ -3,7 +3,10 @@
 use super::{Role, RoleSettings, settings::SETTINGS};
 use crate::{authority::Authority, revocation::allow_unstored_certificates, scope::Scope};
 use conclave_api::ApiResponse;
-use conclave_cluster::model::Action::{Delete, Info, List, Put};
+use conclave_cluster::{
+    apply::CLUSTER_SETTINGS,
+    model::Action::{Delete, Info, List, Put},
+};
 use conclave_vault::{
     body::Body,
     call::Call,
@@ -15,7 +18,11 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 use conclave_x509::KeyKind;
-use std::sync::{Mutex, PoisonError};
+use serde_json::Value;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let list_route = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
@@ -38,9 +45,18 @@ fn role_name(name: &PathParameter) -> Result<&str, VaultError> {
     name.ok_or(VaultError::UnsupportedPath)
 }
 
+/// A role without Conclave's own settings reads as it does in Vault.
+fn view(settings: &RoleSettings) -> BTreeMap<&'static str, Value> {
+    let mut view = SETTINGS.render(settings);
+    if !settings.enforce_rfc5280 {
+        view.remove("enforce_rfc5280");
+    }
+    view
+}
+
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let role = records::audited_read::<Role>(&call, role_name(&name)?).await?;
-    Ok(envelope::ok(&call.caller, &SETTINGS.render(&role)))
+    Ok(envelope::ok(&call.caller, &view(&role)))
 }
 
 async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -67,6 +83,9 @@ async fn store(
     base: fn(Option<&Role>) -> Result<RoleSettings, VaultError>,
 ) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(body)?;
+    if fields.flag("enforce_rfc5280")? == Some(true) || !fields.lifetime("expiry_warning")?.is_zero() {
+        call.require_version(CLUSTER_SETTINGS).await?;
+    }
     let authority = Authority::current(Scope::of(call)).await?;
     let new_role = |current_role: Option<&Role>| {
         let mut settings = base(current_role)?;
@@ -91,16 +110,13 @@ async fn store(
         .into_inner()
         .unwrap_or_else(PoisonError::into_inner);
     let mut warnings = warnings(&settings, &fields, &authority)?;
-    if settings.no_store && allow_unstored_certificates(Scope::of(call)).await? {
-        warnings.push(
-            "Because of no_store, this mount's OCSP responder now reports unknown serial numbers as good, also after the \
-             role is deleted."
-                .to_owned(),
-        );
+    if settings.no_store {
+        let issuer = authority.find_issuer(&settings.issuer_ref);
+        warnings.extend(allow_unstored_certificates(Scope::of(call), issuer).await?);
     }
     Ok(envelope::ok_with_warnings(
         &call.caller,
-        &SETTINGS.render(&settings),
+        &view(&settings),
         &warnings,
     ))
 }

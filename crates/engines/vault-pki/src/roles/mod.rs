@@ -6,16 +6,19 @@
 //! | `role` | a validated role, in the form that issuing needs |
 //! | `names` | the syntax of host names and URIs |
 //! | `name_rules` | which names a role allows |
+//! | `profile` | the rules of `enforce_rfc5280` |
 //! | `management` | the routes |
 
 mod management;
 mod name_rules;
 pub(crate) mod names;
+mod profile;
 mod role;
 mod settings;
 
 pub(crate) use management::routes;
 pub(crate) use name_rules::NameRules;
+pub(crate) use profile::enforce_rfc5280;
 pub(crate) use role::{Role, Usages};
 pub(crate) use settings::{DEFAULT_KEY_USAGE, List, RoleSettings};
 

@@ -4,6 +4,8 @@ use conclave_vault::errors::{VaultError, invalid};
 use idna::punycode;
 use std::net::Ipv6Addr;
 
+/// RFC 5280's limit.
+pub(crate) const COMMON_NAME_CHARACTERS_MAX: usize = 64;
 const LABEL_BYTES_MAX: usize = 63;
 const NAME_BYTES_MAX: usize = 253;
 const PUNYCODE_PREFIX: &str = "xn--";

@@ -79,6 +79,12 @@ impl Role {
                 "it must be json-csr or json",
             ));
         }
+        if settings.no_store && settings.expiry_warning_ms > 0 {
+            return Err(VaultError::field(
+                "expiry_warning",
+                "it needs stored certificates, but no_store is set",
+            ));
+        }
         if settings.issuer_ref.is_empty() {
             "default".clone_into(&mut settings.issuer_ref);
         }

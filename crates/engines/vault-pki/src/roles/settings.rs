@@ -62,6 +62,11 @@ pub(crate) struct RoleSettings {
     pub(crate) postal_code: Vec<String>,
     pub(crate) no_store: bool,
     pub(crate) generate_lease: bool,
+    /// The remaining ones need state machine version 15.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) enforce_rfc5280: bool,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) expiry_warning_ms: u64,
 }
 
 pub(crate) const DEFAULT_KEY_USAGE: [&str; 3] = ["DigitalSignature", "KeyAgreement", "KeyEncipherment"];
@@ -73,6 +78,10 @@ pub(super) const BACKDATING_MS: u64 = 30_000;
 
 pub(super) fn texts(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| (*text).to_owned()).collect()
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Default for RoleSettings {
@@ -125,6 +134,8 @@ impl Default for RoleSettings {
             postal_code: Vec::new(),
             no_store: false,
             generate_lease: false,
+            enforce_rfc5280: false,
+            expiry_warning_ms: 0,
         }
     }
 }
@@ -351,6 +362,18 @@ pub(super) const SETTINGS: Table<RoleSettings> = Table::new(&[
         RoleSettings.generate_lease,
         "Gives each certificate a lease. The certificate is revoked with its lease, and when its token expires or is revoked."
     ),
+    setting!(
+        "enforce_rfc5280",
+        Flag,
+        RoleSettings.enforce_rfc5280,
+        "Leaves out key usages that the key's type cannot have, requires a name, and limits the common name to 64 characters."
+    ),
+    setting!(
+        "expiry_warning",
+        Millis,
+        RoleSettings.expiry_warning_ms,
+        "How long before its expiry a certificate without a successor is reported, however short-lived. 0: the default rule."
+    ).omitted_if_empty(),
     Setting::new(
         field("allow_token_displayname", Kind::Flag, "A token's creator chooses its display name.").rejected(),
         |_, _, _| Ok(()),
