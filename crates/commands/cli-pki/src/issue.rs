@@ -362,7 +362,7 @@ fn read_request(path: &Path) -> Result<String, CliError> {
     }
 }
 
-fn read_bytes(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+pub(crate) fn read_bytes(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let input: Box<dyn Read> = match is_standard_input(path) {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(path)?),

@@ -59,11 +59,14 @@ pub struct Setup {
 
 /// Give a PKI mount a new intermediate CA with a new key
 ///
-/// It becomes the default issuer, with the name and key type of the current one unless you give others. The current one keeps
+/// It becomes the default issuer, with the subject, key type, restrictions and URLs of the current one. The current one keeps
 /// signing its CRL, and its certificates stay valid. A role that names an issuer keeps using that.
 #[derive(Args, Debug)]
 #[command(mut_arg("timeout_s", |argument| argument.default_value("150s")))]
 pub struct RenewIssuer {
+    /// Continue although the new root lacks or changes a restriction of the current one
+    #[arg(long)]
+    allow_changed_restrictions: bool,
     #[command(flatten)]
     intermediate: IntermediateArgs,
 }
@@ -176,6 +179,7 @@ impl RenewIssuer {
             intermediate_ttl_s: intermediate.intermediate_ttl,
             intermediate_name: intermediate.intermediate_name.clone(),
             key_type: intermediate.key_type,
+            allow_changed_restrictions: self.allow_changed_restrictions,
             dry_run: intermediate.dry_run,
         };
         VaultSession::run(&intermediate.mount.scope, format, async |session| {
@@ -195,7 +199,7 @@ pub(crate) fn parse_ttl_s(text: &str) -> Result<u64, String> {
     units::parse_duration(text).map(|duration| duration.as_secs())
 }
 
-fn key_type_parser() -> impl TypedValueParser<Value = CaKeyType> {
+pub(crate) fn key_type_parser() -> impl TypedValueParser<Value = CaKeyType> {
     PossibleValuesParser::new(CaKeyType::ALL.map(CaKeyType::as_str)).map(|name| {
         let mut key_types = CaKeyType::ALL.into_iter();
         key_types

@@ -60,6 +60,8 @@ fn add_setup_routes(routes: Routes) -> Routes {
         .route("tasks/apps/remove", Delete, task(apps::remove))
         .route("tasks/pki/setup", Configure, task_with_address(pki::set_up))
         .route("tasks/pki/renew", Configure, task(pki::renew))
+        .route("tasks/pki/request", Configure, task(pki::request_csr))
+        .route("tasks/pki/install", Configure, task(pki::install))
         .route("tasks/database/connect", Configure, task(database::connect))
 }
 

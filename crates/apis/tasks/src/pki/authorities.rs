@@ -6,11 +6,9 @@ use super::{
 };
 use crate::{Api, TaskError, api::strings};
 use conclave_proto::{messages::ErrorCode, tasks::pki::CaKeyType};
+use conclave_x509::{Certificate, KeyUsage, Name};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use x509_parser::{
-    certificate::X509Certificate, oid_registry::OID_SIG_ED25519, pem::parse_x509_pem, public_key::PublicKey,
-};
 
 const INTERMEDIATE_TTL_S: u64 = 1_825 * DAY_S;
 /// An intermediate must not outlive its root, which may be created a moment earlier.
@@ -18,24 +16,21 @@ const MARGIN_S: u64 = 3_600;
 
 /// The default issuer of a mount.
 pub(super) struct Authority {
-    id: String,
+    pub(super) id: String,
     has_key: bool,
-    /// Its common name.
-    pub(super) name: String,
-    /// `None` for a type that the tasks do not generate.
-    pub(super) key_type: Option<CaKeyType>,
-    not_before_s: i64,
-    not_after_s: i64,
-    /// Its certificate and those above it, in PEM.
-    chain: Vec<String>,
+    /// Its certificate, followed by those above it.
+    pub(super) chain: Vec<Certificate>,
     /// The end of the chain, if that is a root.
     pub(super) root_certificate: Option<String>,
 }
 
+#[derive(Default)]
 pub(super) struct NewAuthority {
     pub(super) name: String,
     pub(super) key_type: CaKeyType,
     pub(super) ttl_s: u64,
+    /// The ID of the issuer whose subject and extensions it gets.
+    pub(super) renews: Option<String>,
 }
 
 impl Authority {
@@ -59,33 +54,52 @@ impl Authority {
         };
         let path = mount.route(&format!("issuer/{id}/json"));
         let view = api.read(&path).await?.unwrap_or_default();
-        let chain = strings(&view["ca_chain"]);
-        let is_root =
-            |pem: &&String| with_certificate(pem, |last| last.subject() == last.issuer()) == Some(true);
-        let root_certificate = chain.last().filter(is_root).cloned();
-        let authority = with_certificate(view["certificate"].as_str().unwrap_or_default(), |certificate| {
-            let name = certificate.subject().iter_common_name().next();
-            Self {
-                id: id.clone(),
-                has_key: has_key(issuer),
-                name: name
-                    .and_then(|name| name.as_str().ok())
-                    .unwrap_or_default()
-                    .to_owned(),
-                key_type: key_type(certificate),
-                not_before_s: certificate.validity().not_before.timestamp(),
-                not_after_s: certificate.validity().not_after.timestamp(),
-                chain,
-                root_certificate,
-            }
-        });
+        let mut blocks = strings(&view["ca_chain"]);
+        let chain: Result<Vec<_>, _> = blocks.iter().map(|pem| Certificate::from_pem(pem)).collect();
         let unreadable = || {
             TaskError::new(
                 ErrorCode::Internal,
                 format!("{path}: the certificate cannot be parsed"),
             )
         };
-        authority.ok_or_else(unreadable).map(Some)
+        let chain = chain
+            .ok()
+            .filter(|chain| !chain.is_empty())
+            .ok_or_else(unreadable)?;
+        Ok(Some(Self {
+            id: id.clone(),
+            has_key: has_key(issuer),
+            root_certificate: blocks.pop().filter(|_| chain[chain.len() - 1].is_self_issued()),
+            chain,
+        }))
+    }
+
+    fn name(&self) -> String {
+        self.chain[0].subject.common_name()
+    }
+
+    /// `None` for a type that the tasks do not generate.
+    fn key_type(&self) -> Option<CaKeyType> {
+        let key = &self.chain[0].public_key;
+        let name = key.kind()?.name();
+        CaKeyType::ALL
+            .into_iter()
+            .find(|key_type| [(name, key.bits()), (name, 0)].contains(&key_type.vault_fields()))
+    }
+
+    /// The CA that replaces this one, without a lifetime.
+    pub(super) fn successor(&self, name: Option<String>, key_type: Option<CaKeyType>) -> NewAuthority {
+        let certificate = &self.chain[0];
+        // A policy may deny `use_csr_values`, which a CA like the setup's does not need.
+        let is_plain = certificate.subject == Name::default().child(&self.name())
+            && certificate.extensions.key_usage == KeyUsage::CERT_SIGN | KeyUsage::CRL_SIGN
+            && certificate.inherited_extensions().len() == 1;
+        NewAuthority {
+            name: name.unwrap_or_else(|| self.name()),
+            key_type: key_type.or(self.key_type()).unwrap_or_default(),
+            ttl_s: 0,
+            renews: (!is_plain).then(|| self.id.clone()),
+        }
     }
 
     pub(super) fn path(&self, mount: &Mount) -> String {
@@ -93,13 +107,12 @@ impl Authority {
     }
 
     pub(super) fn remaining_s(&self) -> u64 {
-        u64::try_from(self.not_after_s - Timestamp::now().as_second()).unwrap_or(0)
+        u64::try_from(self.chain[0].not_after - Timestamp::now().as_second()).unwrap_or(0)
     }
 
     /// The other's mount has verified its chain.
     pub(super) fn has_signed(&self, other: &Self) -> bool {
-        let pair = self.chain.first().zip(other.chain.get(1));
-        pair.is_some_and(|(own, parent)| own.trim() == parent.trim())
+        other.chain.get(1) == self.chain.first()
     }
 
     pub(super) fn require_key(&self, mount: &Mount) -> Result<(), TaskError> {
@@ -121,10 +134,10 @@ impl Authority {
         key_type: Option<CaKeyType>,
         ttl_s: Option<u64>,
     ) -> Result<(), TaskError> {
-        let lifetime_s = self.not_after_s.abs_diff(self.not_before_s);
-        let difference = if name.is_some_and(|name| name != self.name) {
-            format!("is named {:?}", self.name)
-        } else if key_type.is_some() && key_type != self.key_type {
+        let lifetime_s = self.chain[0].not_after.abs_diff(self.chain[0].not_before);
+        let difference = if name.is_some_and(|name| name != self.name()) {
+            format!("is named {:?}", self.name())
+        } else if key_type.is_some() && key_type != self.key_type() {
             "has another type of key".to_owned()
         } else if ttl_s.is_some_and(|ttl_s| ttl_s.abs_diff(lifetime_s) > MARGIN_S) {
             format!("has a lifetime of {} days", lifetime_s / DAY_S)
@@ -154,13 +167,16 @@ impl NewAuthority {
             mount.route("intermediate/generate/internal"),
             self.key_fields(),
         );
-        let fields = json!({
+        let mut fields = json!({
             "csr": plan::CSR,
             "common_name": self.name,
             "exclude_cn_from_sans": true,
             "max_path_length": 0,
             "ttl": self.ttl_s,
         });
+        if self.renews.is_some() {
+            fields["use_csr_values"] = true.into();
+        }
         plan.create(
             "CA certificate",
             root_mount.route("root/sign-intermediate"),
@@ -170,9 +186,13 @@ impl NewAuthority {
         plan.create("intermediate CA", mount.route("intermediate/set-signed"), fields);
     }
 
-    fn key_fields(&self) -> Value {
+    pub(super) fn key_fields(&self) -> Value {
         let (key_type, key_bits) = self.key_type.vault_fields();
-        json!({"common_name": self.name, "exclude_cn_from_sans": true, "key_type": key_type, "key_bits": key_bits})
+        let mut fields = json!({"common_name": self.name, "exclude_cn_from_sans": true, "key_type": key_type, "key_bits": key_bits});
+        if let Some(id) = &self.renews {
+            fields["renews"] = id.as_str().into();
+        }
+        fields
     }
 }
 
@@ -186,25 +206,4 @@ pub(super) fn intermediate_ttl_s(given_ttl_s: Option<u64>, root_ttl_s: u64) -> R
             root_ttl_s / DAY_S
         ))),
     }
-}
-
-fn with_certificate<T>(pem: &str, read: impl FnOnce(&X509Certificate<'_>) -> T) -> Option<T> {
-    let (_, block) = parse_x509_pem(pem.as_bytes()).ok()?;
-    let certificate = block.parse_x509().ok()?;
-    Some(read(&certificate))
-}
-
-fn key_type(certificate: &X509Certificate<'_>) -> Option<CaKeyType> {
-    let key = certificate.public_key();
-    let (name, bits) = match key.parsed() {
-        _ if key.algorithm.algorithm == OID_SIG_ED25519 => ("ed25519", 0),
-        Ok(PublicKey::RSA(key)) => ("rsa", key.key_size()),
-        // The size of a point is rounded up to whole bytes.
-        Ok(PublicKey::EC(point)) => ("ec", point.key_size().min(521)),
-        _ => return None,
-    };
-    let fields = (name, u32::try_from(bits).ok()?);
-    CaKeyType::ALL
-        .into_iter()
-        .find(|key_type| key_type.vault_fields() == fields)
 }

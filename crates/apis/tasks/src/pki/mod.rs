@@ -5,24 +5,27 @@
 //! | `settings` | validates a request |
 //! | `plan` | the writes that are needed, and their execution |
 //! | `authorities` | reads the CAs that exist, and plans new ones |
+//! | `acme` | enables ACME for a role |
+//! | `renewal` | replaces an intermediate, also below an offline root |
 //!
 //! Issuers and roles have no field for an owner, so these tasks keep no record. They compare the request with what exists. A run
 //! that is interrupted while it creates an intermediate can leave an unused key: reusing a key without an issuer could bring back
 //! one whose issuer was deleted on purpose.
 
+mod acme;
 mod authorities;
 mod plan;
+mod renewal;
 mod settings;
+
+pub use renewal::{install, renew, request_csr};
 
 use crate::{Api, TaskError, api::strings, setup::rules::Rules};
 use authorities::{Authority, NewAuthority};
-use conclave_proto::tasks::{
-    TaskReport,
-    pki::{AcmeAccess, PkiRequest, PkiResult, RenewIssuerRequest},
-};
+use conclave_proto::tasks::pki::{PkiRequest, PkiResult};
 use futures::{FutureExt, future::BoxFuture};
 use plan::{Mount, Plan};
-use serde_json::{Value, json};
+use serde_json::json;
 use settings::{DAY_S, Settings};
 
 const ROOT_TTL_S: u64 = 3_650 * DAY_S;
@@ -57,63 +60,24 @@ pub fn set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiRes
         };
         let mount_url = plan_urls(&mut plan, &settings, &mount).await?;
         plan_role(&mut plan, &settings, &mount, lifetime_s).await?;
+        let mut directory = None;
         if let Some(access) = request.acme {
-            plan_acme(&mut plan, &settings, &mount, access).await?;
+            directory = Some(acme::plan_acme(&mut plan, api.facts(), &mount, &settings.role, access).await?);
         }
-        let (report, new_root_certificate) = plan.apply().await?;
+        let (report, mut results) = plan.apply().await?;
         let mut rules = Rules::default();
         for route in ["issue", "sign"] {
             rules.allow(&mount.route(&format!("{route}/{}", settings.role)), &["update"]);
         }
         Ok(PkiResult {
             report,
-            root_certificate: new_root_certificate.or(root_certificate),
-            acme_directory: request.acme.map(|_| format!("{mount_url}/acme/directory")),
+            root_certificate: results.remove(plan::ROOT).or(root_certificate),
+            acme_directory: directory.map(|path| format!("{mount_url}/{path}")),
             policy: rules.to_text(),
             mount: settings.mount,
             root_mount: settings.root_mount,
             role: settings.role,
         })
-    }
-    .boxed()
-}
-
-pub fn renew(api: Api, request: RenewIssuerRequest) -> BoxFuture<'static, Result<TaskReport, TaskError>> {
-    async move {
-        let (path, root_path) = settings::mount_paths(request.mount.as_deref(), request.root_mount.as_deref())?;
-        settings::check_common_name(request.intermediate_name.as_deref())?;
-        settings::check_ttl("intermediate_ttl_s", request.intermediate_ttl_s)?;
-        let mut plan = Plan::begin(&api, request.dry_run, false).await?;
-        let (root_mount, mount) = (plan.mount(&root_path)?, plan.mount(&path)?);
-        let root = Authority::read(&api, &root_mount).await?;
-        let (Some(root), Some(issuer)) = (root, Authority::read(&api, &mount).await?) else {
-            plan.check().await?;
-            return Err(TaskError::not_found(format!(
-                "{path}/ and {root_path}/ must both be PKI mounts with a default issuer; --root-mount selects another root, and \
-                 `conclave pki setup` creates both"
-            )));
-        };
-        root.require_key(&root_mount)?;
-        if !root.has_signed(&issuer) {
-            plan.warn(format!(
-                "The default issuer of {root_path}/ did not sign the current one of {path}/. Clients must trust its root before they \
-                 get new certificates."
-            ));
-        }
-        let intermediate = NewAuthority {
-            name: request.intermediate_name.unwrap_or(issuer.name),
-            key_type: request.key_type.or(issuer.key_type).unwrap_or_default(),
-            ttl_s: authorities::intermediate_ttl_s(request.intermediate_ttl_s, root.remaining_s())?,
-        };
-        if root_mount.max_ttl_s < intermediate.ttl_s {
-            return Err(TaskError::conflict(format!(
-                "{root_path}/ signs for at most {} days; give a shorter lifetime, or raise its max_lease_ttl",
-                root_mount.max_ttl_s / DAY_S
-            )));
-        }
-        intermediate.plan_intermediate(&mut plan, &root_mount, &mount);
-        plan.update("default issuer", mount.route("config/issuers"), json!({"default": plan::ISSUER_ID}));
-        Ok(plan.apply().await?.0)
     }
     .boxed()
 }
@@ -131,6 +95,7 @@ async fn create_authorities(
         name: settings.common_name(request.intermediate_name.as_deref(), "Intermediate CA"),
         key_type,
         ttl_s: authorities::intermediate_ttl_s(request.intermediate_ttl_s, root_ttl_s)?,
+        renews: None,
     };
     match root {
         Some(root) => {
@@ -146,6 +111,7 @@ async fn create_authorities(
                 name: settings.common_name(request.root_name.as_deref(), "Root CA"),
                 key_type,
                 ttl_s: root_ttl_s,
+                renews: None,
             };
             root.plan_root(plan, root_mount);
         }
@@ -188,7 +154,8 @@ fn keep_authorities(
             mount.path
         )),
     }
-    plan.use_mount(mount, request.max_ttl_s.max(request.ttl_s).unwrap_or(0), true);
+    // The mount's limit stays, because it applies to the other roles that have none of their own.
+    plan.use_mount(mount, 0, true);
     plan.keep("intermediate CA", issuer.path(mount));
     Ok(())
 }
@@ -215,12 +182,6 @@ async fn plan_urls(plan: &mut Plan<'_>, settings: &Settings<'_>, mount: &Mount) 
             &mut defaults
         };
         fields[field] = format!("{address}{suffix}").into();
-        if let Some(url) = stored.filter(|url| !is_given && !url.is_empty() && !url.ends_with(&suffix)) {
-            plan.warn(format!(
-                "The URL {url} does not end in {suffix}. If the mount was moved, repeat this with --cluster-url, --public-url and \
-                 --update, and keep serving the former URL for the certificates that have it."
-            ));
-        }
     }
     let cluster = plan.reconcile(
         "addresses",
@@ -292,7 +253,7 @@ async fn plan_role(
         }
     }
     // cert-manager sends RSA keys and no common name by default, and ACME clients send ECDSA keys.
-    let defaults = json!({
+    let mut defaults = json!({
         "allow_ip_sans": false,
         "allow_localhost": false,
         "allow_wildcard_certificates": false,
@@ -301,9 +262,15 @@ async fn plan_role(
         "ttl": TTL_S.min(max_ttl_s),
         "max_ttl": max_ttl_s,
     });
+    if settings.has_version_15 {
+        defaults["enforce_rfc5280"] = true.into();
+    }
     let existing = plan.read(mount, &route).await?;
     if let Some(role) = &existing {
         let limit_s = request.max_ttl_s.or(role["max_ttl"].as_u64()).unwrap_or(0);
+        if limit_s == 0 && request.ttl_s > Some(mount.max_ttl_s) {
+            required["max_ttl"] = request.ttl_s.into();
+        }
         if limit_s > 0 && request.ttl_s.or(role["ttl"].as_u64()) > Some(limit_s) {
             if request.ttl_s.is_some() {
                 return Err(TaskError::invalid(
@@ -314,38 +281,5 @@ async fn plan_role(
         }
     }
     plan.reconcile("role", mount.route(&route), existing, required, defaults);
-    Ok(())
-}
-
-/// Without a role, Vault's ACME directory would sign any name that passes a challenge.
-async fn plan_acme(
-    plan: &mut Plan<'_>,
-    settings: &Settings<'_>,
-    mount: &Mount,
-    access: AcmeAccess,
-) -> Result<(), TaskError> {
-    let existing = plan.read(mount, "config/acme").await?;
-    let existing = existing.filter(|acme| acme["enabled"] == true);
-    let mut roles = strings(
-        existing
-            .as_ref()
-            .map_or(&Value::Null, |acme| &acme["allowed_roles"]),
-    );
-    if !roles.iter().any(|role| role == "*" || *role == settings.role) {
-        roles.push(settings.role.clone());
-    }
-    let required = json!({
-        "enabled": true,
-        "allowed_roles": roles,
-        "default_directory_policy": format!("role:{}", settings.role),
-        "eab_policy": if access == AcmeAccess::Bound { "always-required" } else { "not-required" },
-    });
-    plan.reconcile(
-        "ACME settings",
-        mount.route("config/acme"),
-        existing,
-        required,
-        json!({}),
-    );
     Ok(())
 }

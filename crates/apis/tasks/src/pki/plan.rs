@@ -95,6 +95,13 @@ impl<'a> Plan<'a> {
         })
     }
 
+    pub(super) fn pki_paths(&self) -> Vec<String> {
+        let mounts = self.mount_table.iter().filter(|(_, entry)| entry.kind == "pki");
+        mounts
+            .map(|(path, _)| path.trim_end_matches('/').to_owned())
+            .collect()
+    }
+
     /// Enables a mount, or makes sure that it can sign for `ttl_s`. Raising the limit of a mount with a CA is an update.
     pub(super) fn use_mount(&mut self, mount: &Mount, ttl_s: u64, has_ca: bool) {
         let (path, limit) = (
@@ -119,6 +126,21 @@ impl<'a> Plan<'a> {
             true => self.permissions.read(self.api, &mount.route(route)).await,
             false => Ok(None),
         }
+    }
+
+    /// The hashes of a mount's keys.
+    pub(super) async fn subject_key_ids(&mut self, mount: &Mount) -> Result<Vec<String>, TaskError> {
+        let (path, mut hashes) = (mount.route("keys"), Vec::new());
+        let ids = if mount.exists {
+            self.api.list(&path).await
+        } else {
+            Ok(Vec::new())
+        };
+        for id in self.permissions.tolerate(&format!("{path}/"), "list", ids)? {
+            let key = self.read(mount, &format!("key/{id}")).await?.unwrap_or_default();
+            hashes.extend(key["subject_key_id"].as_str().map(str::to_owned));
+        }
+        Ok(hashes)
     }
 
     /// Plans that an object has the `required` fields, and if it is new, the `defaults`. Returns the fields that it will have.
@@ -180,10 +202,10 @@ impl<'a> Plan<'a> {
         self.permissions.check(self.api).await
     }
 
-    /// Sends the writes, except in a dry run. Also returns the certificate of the root that it created.
-    pub(super) async fn apply(mut self) -> Result<(TaskReport, Option<String>), TaskError> {
+    /// Sends the writes, except in a dry run. Also returns the placeholders' values, and a new root's certificate as [`ROOT`].
+    pub(super) async fn apply(mut self) -> Result<(TaskReport, BTreeMap<&'static str, String>), TaskError> {
         self.check().await?;
-        let (mut results, mut root_certificate) = (BTreeMap::<&str, Value>::new(), None);
+        let mut results = BTreeMap::<&str, String>::new();
         let step_count = if self.report.dry_run {
             0
         } else {
@@ -198,7 +220,7 @@ impl<'a> Plan<'a> {
                     .as_str()
                     .and_then(|placeholder| results.get(placeholder))
                 {
-                    fields[name] = result.clone();
+                    fields[name] = result.as_str().into();
                 }
             }
             let reply = self.api.write(&self.report.steps[index].path, &fields).await;
@@ -207,7 +229,7 @@ impl<'a> Plan<'a> {
             let data = response.data.unwrap_or_default();
             results.extend(result_of(&data));
             if self.report.steps[index].kind == ROOT {
-                root_certificate = data["certificate"].as_str().map(str::to_owned);
+                results.extend(data["certificate"].as_str().map(|pem| (ROOT, pem.to_owned())));
             }
             // A later step sets the URLs (AIA), and the intermediate's path length is intended.
             let is_expected = |warning: &str| Phrase::NewCaWarning.is_in(warning);
@@ -216,7 +238,7 @@ impl<'a> Plan<'a> {
                 self.warn(warning);
             }
         }
-        Ok((self.report, root_certificate))
+        Ok((self.report, results))
     }
 
     fn add(&mut self, kind: &str, path: String, outcome: StepOutcome, data: Option<Value>) {
@@ -242,15 +264,21 @@ impl<'a> Plan<'a> {
 }
 
 /// The placeholder for which a response has the value.
-fn result_of(data: &Value) -> Option<(&'static str, Value)> {
+fn result_of(data: &Value) -> Option<(&'static str, String)> {
     if let Some(keys_by_issuer) = data["mapping"].as_object() {
-        let (id, _) = keys_by_issuer.iter().find(|(_, key_id)| *key_id != "")?;
-        return Some((ISSUER_ID, id.as_str().into()));
+        // Each list is in the chain's order. The mount can also have the key of a parent.
+        let ids = [
+            strings(&data["imported_issuers"]),
+            strings(&data["existing_issuers"]),
+        ]
+        .concat();
+        let has_key = |id: &String| keys_by_issuer.get(id).is_some_and(|key_id| key_id != "");
+        return Some((ISSUER_ID, ids.into_iter().find(has_key)?));
     }
     if let Some(certificate) = data["certificate"].as_str() {
         let mut chain = strings(&data["ca_chain"]);
         chain.retain(|other| other.trim() != certificate.trim());
-        return Some((CHAIN, format!("{certificate}\n{}", chain.join("\n")).into()));
+        return Some((CHAIN, format!("{certificate}\n{}", chain.join("\n"))));
     }
-    data.get("csr").map(|csr| (CSR, csr.clone()))
+    data["csr"].as_str().map(|csr| (CSR, csr.to_owned()))
 }

@@ -20,6 +20,7 @@ pub(super) struct Settings<'a> {
     pub(super) domains: Vec<String>,
     pub(super) address: String,
     pub(super) public_address: String,
+    pub(super) has_version_15: bool,
     namespace: String,
 }
 
@@ -52,6 +53,7 @@ impl<'a> Settings<'a> {
             domains: domains(&request.domains)?,
             public_address: public_address.transpose()?.unwrap_or_else(|| address.clone()),
             address,
+            has_version_15: facts.has_version_15(),
             namespace: facts.namespace.clone(),
         })
     }
@@ -74,12 +76,16 @@ impl<'a> Settings<'a> {
     }
 }
 
+pub(super) fn mount_path(mount: Option<&str>) -> Result<String, TaskError> {
+    input::mount_path("mount", mount.unwrap_or("pki"))
+}
+
 /// The paths of the issuing mount and of the root's, without slashes around them.
 pub(super) fn mount_paths(
     mount: Option<&str>,
     root_mount: Option<&str>,
 ) -> Result<(String, String), TaskError> {
-    let mount = input::mount_path("mount", mount.unwrap_or("pki"))?;
+    let mount = mount_path(mount)?;
     let root_mount = input::mount_path("root mount", root_mount.unwrap_or(&format!("{mount}-root")))?;
     let contains = |outer: &str, inner: &str| format!("{inner}/").starts_with(&format!("{outer}/"));
     if contains(&mount, &root_mount) || contains(&root_mount, &mount) {

@@ -65,7 +65,7 @@ pub enum CaKeyType {
 pub enum AcmeAccess {
     /// Anyone who reaches the cluster.
     Open,
-    /// Only with a key from `MOUNT/acme/new-eab`.
+    /// Only with a key from the directory's `new-eab`.
     Bound,
 }
 
@@ -99,6 +99,41 @@ pub struct RenewIssuerRequest {
     pub intermediate_name: Option<String>,
     /// Default: that of the current default issuer.
     pub key_type: Option<CaKeyType>,
+    /// Whether to continue if the new chain lacks or changes a restriction of the current one. Otherwise that is a conflict.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_changed_restrictions: bool,
+    pub dry_run: bool,
+}
+
+/// The request of `pki/request`, which generates the key of an intermediate CA for an offline root to sign. The fields are those
+/// of [`RenewIssuerRequest`]. A mount without a CA needs the name.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct IssuerCsrRequest {
+    pub mount: Option<String>,
+    pub intermediate_name: Option<String>,
+    pub key_type: Option<CaKeyType>,
+    pub dry_run: bool,
+}
+
+/// The response of `pki/request`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct IssuerCsrResult {
+    #[serde(flatten)]
+    pub report: TaskReport,
+    /// The certificate request in PEM. `None` in a dry run.
+    pub csr: Option<String>,
+}
+
+/// The request of `pki/install`, which makes the signed intermediate the default issuer. The response is a [`TaskReport`].
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct InstallIssuerRequest {
+    pub mount: Option<String>,
+    /// Its certificate, and those above it that the current issuer's chain lacks, in PEM and in any order.
+    pub certificates: String,
+    /// As in [`RenewIssuerRequest`].
+    pub allow_changed_restrictions: bool,
     pub dry_run: bool,
 }
 

@@ -1,6 +1,9 @@
 //! `config/issuers`, `config/keys`, `config/urls` and `config/cluster`.
 
-use super::audited_read;
+use super::{
+    audited_read,
+    renewal::{RENEWS_SETTINGS, inherit_settings},
+};
 use crate::{
     authority::{AuthorityRecord, ClusterUrls, DEFAULT_REFERENCE, Edit, UrlSettings, change, is_url},
     fields::{list, reference, text},
@@ -66,7 +69,7 @@ const AIA_PATH: Field = field(
     Kind::Text,
     "The mount's URL for verifiers, usually without TLS, for `{{cluster_aia_path}}`.",
 );
-const ISSUERS_FIELDS: [Field; 2] = [DEFAULT_ISSUER.required(), FOLLOWS_LATEST];
+const ISSUERS_FIELDS: [Field; 3] = [DEFAULT_ISSUER.required(), FOLLOWS_LATEST, RENEWS_SETTINGS];
 const REPLACE_FIELDS: [Field; 1] = [DEFAULT_ISSUER.default_json("\"next\"")];
 const URLS_FIELDS: [Field; 5] = [
     URL_FIELDS[0],
@@ -186,7 +189,8 @@ async fn write_issuers(call: Call, body: Body) -> Result<ApiResponse, VaultError
         if let Some(follows_latest) = follows_latest {
             edit.default_follows_latest_issuer = follows_latest;
         }
-        set_default_issuer(edit, &reference)
+        let warning = inherit_settings(edit, &reference, &fields)?;
+        set_default_issuer(edit, &reference).map(|warnings| warnings.into_iter().chain(warning).collect())
     };
     write(&call, fields.warnings(&ISSUERS_FIELDS), &update).await
 }

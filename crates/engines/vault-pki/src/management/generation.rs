@@ -3,10 +3,11 @@
 use super::{
     NO_URLS_WARNING,
     ca_fields::{self, LAST_CA_WARNING, NO_SUBJECT_WARNING, SUBJECT_FIELDS, VALIDITY_FIELDS},
-    issuers::ISSUER_NAME,
+    issuers::{ISSUER_NAME, count_roles},
     key_source::{
         KEY_BITS, KEY_NAME, KEY_REF, KEY_TYPE, KeySource, MANAGED_KEY_ID, MANAGED_KEY_NAME, StoredKey,
     },
+    renewal::{self, RENEWS_CERTIFICATE},
 };
 use crate::{
     authority::{Authority, Edit, Issuer, IssuerRecord, change, list_name, private_keys},
@@ -69,7 +70,7 @@ fn request_fields(key_fields: &[Field]) -> Vec<Field> {
         &SUBJECT_FIELDS[..],
         &validity_fields,
         key_fields,
-        &[ADD_BASIC_CONSTRAINTS],
+        &[ADD_BASIC_CONSTRAINTS, RENEWS_CERTIFICATE],
     ]
     .concat()
 }
@@ -117,7 +118,9 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         ("/pki/issuers/generate/root/{exported}", plain_root_route()),
         (
             "/pki/root/rotate/{exported}",
-            root_route("Generates a root, named `next` if that name is free."),
+            root_route(
+                "Generates a root, named `next` unless a role or a root that was never the default uses that name.",
+            ),
         ),
         ("/pki/intermediate/generate/{exported}", request_route()),
         ("/pki/issuers/generate/intermediate/{exported}", request_route()),
@@ -130,7 +133,10 @@ struct NewRoot {
     issuer_id: String,
     /// Empty if the request has none.
     name: String,
-    is_rotation: bool,
+    /// Whether it is to be named `next`.
+    is_next: bool,
+    /// Whether another issuer may lose that name, which would change the issuer of a role that uses it.
+    may_take_name: bool,
     certificate: UnsignedCertificate,
     formats: Formats,
 }
@@ -169,10 +175,13 @@ async fn generate_root(call: Call, body: Body) -> Result<ApiResponse, VaultError
         extensions,
     };
     let algorithm = ca_fields::algorithm(&fields, &template.public_key)?;
+    let is_next = name.is_empty() && call.address.rest().starts_with("root/rotate/");
+    let may_take_name = is_next && count_roles(&call, vec![NEXT_ISSUER_NAME.to_owned()]).await? == 0;
     let root = NewRoot {
         issuer_id,
         name,
-        is_rotation: call.address.rest().starts_with("root/rotate/"),
+        is_next,
+        may_take_name,
         certificate: template.prepare_self_signed(algorithm).map_err(key_error)?,
         formats,
     };
@@ -185,6 +194,13 @@ async fn generate_root(call: Call, body: Body) -> Result<ApiResponse, VaultError
     }
     let key = chosen_key.store(scope, source).await?;
     let (issuer, data) = key.settle(scope, add_root(scope, &key, root).await).await?;
+    if is_next && issuer.name.is_empty() {
+        warnings.push(format!(
+            "The name `next` stays with another issuer, which a role uses or which is newer than the default. Select the new root \
+             by its ID, {}.",
+            issuer.id
+        ));
+    }
     // The root exists now, and an exported key cannot be fetched again, so the request must succeed.
     let summary = summary(&issuer.certificate, &issuer.id, issuer.list_name(), None);
     if let Err(error) = store_certificate(scope, &issuer.certificate, &summary, Batch::default()).await {
@@ -223,7 +239,10 @@ async fn add_root(
         let mut issuer = IssuerRecord::new(root.issuer_id.clone(), certificate.clone(), edit.now_ms);
         issuer.revocation_signature_algorithm = certificate.signature_algorithm;
         issuer.name.clone_from(&root.name);
-        if root.is_rotation && root.name.is_empty() && edit.issuer_record(NEXT_ISSUER_NAME).is_err() {
+        if root.may_take_name && is_rotation_finished(edit) {
+            edit.issuer_mut(NEXT_ISSUER_NAME)?.name.clear();
+        }
+        if root.is_next && edit.issuer_record(NEXT_ISSUER_NAME).is_err() {
             issuer.name = NEXT_ISSUER_NAME.to_owned();
         }
         edit.description = format!("root issuer {} generated with key {}", issuer.label(), key.key.id);
@@ -240,6 +259,14 @@ async fn add_root(
     data.insert("key_id", key.key.id.as_str());
     data.insert("key_name", key.key.name.as_str());
     Ok((issuer, data))
+}
+
+/// Whether the issuer named `next`, or a newer one, is the default.
+fn is_rotation_finished(edit: &Edit) -> bool {
+    let issuers = edit.issuer_records().iter();
+    issuers
+        .skip_while(|issuer| issuer.name != NEXT_ISSUER_NAME)
+        .any(|issuer| edit.default_issuer.as_ref() == Some(&issuer.id))
 }
 
 async fn generate_intermediate(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -286,9 +313,13 @@ async fn generate_request(
     };
     let authority = Authority::current(scope).await?;
     warnings.extend(authority.urls.is_empty().then(|| NO_URLS_WARNING.to_owned()));
+    let (subject, extensions) = match renewal::predecessor(&authority, fields)? {
+        Some(old) => renewal::request_content(old, &subject.to_name(), &extensions)?,
+        None => (subject.to_name(), extensions),
+    };
     let chosen_key = source.choose(&authority, fields).await?;
     let request = NewRequest {
-        subject: subject.to_name(),
+        subject,
         extensions,
         algorithm: ca_fields::request_algorithm(fields, &chosen_key.public_key()?)?,
         formats,

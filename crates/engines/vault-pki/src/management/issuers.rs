@@ -18,6 +18,7 @@ use crate::{
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
 use conclave_vault::{
     body::Body,
     call::Call,
@@ -343,10 +344,10 @@ fn parse_chain(
 
 async fn delete(call: Call) -> Result<ApiResponse, VaultError> {
     let reference = issuer_in_path(&call.address).unwrap_or_default();
-    // The result has the references that no longer resolve.
-    let remove = |edit: &mut Edit| -> Result<Vec<String>, VaultError> {
-        let Ok(issuer) = edit.issuer_record(reference) else {
-            return Ok(Vec::new());
+    // The result has the issuer, and the references that no longer resolve.
+    let remove = |edit: &mut Edit| -> Result<(Option<IssuerRecord>, Vec<String>), VaultError> {
+        let Ok(issuer) = edit.issuer_record(reference).cloned() else {
+            return Ok((None, Vec::new()));
         };
         let (id, label) = (issuer.id.clone(), issuer.label().to_owned());
         let mut references = vec![id.clone(), issuer.name.clone()];
@@ -355,14 +356,17 @@ async fn delete(call: Call) -> Result<ApiResponse, VaultError> {
         }
         edit.remove_issuer(&id);
         edit.description = format!("issuer {label} deleted");
-        Ok(references)
+        Ok((Some(issuer), references))
     };
-    let (_, references) = change(Scope::of(&call), remove).await?;
+    let (_, (issuer, references)) = change(Scope::of(&call), remove).await?;
     let mut warnings = Vec::new();
     if references.iter().any(|reference| reference == DEFAULT_REFERENCE) {
         warnings.push("The deleted issuer was the default. Select another in config/issuers.".to_owned());
     }
     warnings.extend(role_warning(&call, references).await);
+    if let Some(issuer) = issuer {
+        warnings.extend(certificate_warning(&call, &issuer).await);
+    }
     Ok(envelope::ok_with_warnings(&call.caller, &(), &warnings))
 }
 
@@ -372,6 +376,17 @@ async fn role_warning(call: &Call, mut references: Vec<String>) -> Option<String
     if references.is_empty() {
         return None;
     }
+    match count_roles(call, references).await {
+        Ok(0) => None,
+        Ok(count) => Some(format!(
+            "Roles that can no longer issue, because of their issuer_ref: {count}."
+        )),
+        Err(_) => Some("Whether roles still refer to the issuer could not be checked.".to_owned()),
+    }
+}
+
+/// The number of roles whose `issuer_ref` is one of these.
+pub(super) async fn count_roles(call: &Call, references: Vec<String>) -> Result<usize, OperationError> {
     let pick = move |_: &str, role: Arc<Role>| references.contains(&role.issuer_ref).then_some(());
     let (registry, accessor) = (
         call.app.operations.registry(),
@@ -385,13 +400,25 @@ async fn role_warning(call: &Call, mut references: Vec<String>) -> Option<String
         pick,
         call.deadline(),
     );
-    match page.await.map(|page| page.picked.len()) {
-        Ok(0) => None,
-        Ok(count) => Some(format!(
-            "Roles that can no longer issue, because of their issuer_ref: {count}."
-        )),
-        Err(_) => Some("Whether roles still refer to the issuer could not be checked.".to_owned()),
-    }
+    Ok(page.await?.picked.len())
+}
+
+/// The warning about the certificates of a deleted issuer.
+async fn certificate_warning(call: &Call, issuer: &IssuerRecord) -> Option<String> {
+    issuer.key_id.as_ref()?;
+    let (store, id) = (Scope::of(call).certificates(), &issuer.id);
+    let verb = match store
+        .has_unexpired(id.clone(), issuer.certificate.serial_number.to_string())
+        .await
+    {
+        Ok(Some(true)) => "has",
+        Ok(Some(false)) => return None,
+        Ok(None) | Err(_) => "may have",
+    };
+    Some(format!(
+        "The deleted issuer {verb} unexpired certificates, whose CRL and OCSP checks now fail. Its key and revocations remain: \
+         to undo this, send its certificate to issuers/import/cert with issuer_id={id}."
+    ))
 }
 
 async fn delete_all(call: Call) -> Result<ApiResponse, VaultError> {
@@ -416,6 +443,6 @@ async fn delete_all(call: Call) -> Result<ApiResponse, VaultError> {
     for id in key_ids {
         private_keys::discard(scope, &id).await;
     }
-    let warning = "DELETE /root deletes all keys and issuers. To delete one, use issuer/REF or key/REF.";
+    let warning = "DELETE /root deletes all keys and issuers, and so ends their CRLs and OCSP. To delete one, use issuer/REF or key/REF.";
     Ok(envelope::no_content(&call.caller, &[warning.to_owned()]))
 }

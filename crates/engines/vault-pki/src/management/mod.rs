@@ -9,6 +9,7 @@
 //! | `key_source` | the key that those get |
 //! | `import` | imports certificates and bundles |
 //! | `intermediates` | signs the certificates of other CAs |
+//! | `renewal` | passes restrictions and settings on to a new issuer |
 //! | `ca_fields` | the request fields that describe a CA certificate |
 //! | `config` | the defaults and the URLs |
 
@@ -21,6 +22,7 @@ mod issuers;
 mod key_source;
 mod keys;
 mod public;
+mod renewal;
 
 pub(crate) use issuers::{issuer_view, mark_revoked};
 

@@ -1,0 +1,103 @@
+//! The field `renews`, with which a new issuer takes over the restrictions and settings of the one that it replaces.
+
+use crate::{
+    authority::{AuthorityRecord, Edit, IssuerRecord, NotAfterBehavior, Usage},
+    fields::text,
+};
+use conclave_vault::{
+    errors::{VaultError, invalid},
+    fields::{Field, Fields, Kind, field},
+};
+use conclave_x509::{Extensions, Name};
+
+pub(super) const RENEWS_CERTIFICATE: Field = field(
+    "renews",
+    Kind::Text,
+    "An issuer whose subject and extensions the request gets. Of the fields for those, only `common_name` can also be set.",
+);
+pub(super) const RENEWS_SETTINGS: Field = field(
+    "renews",
+    Kind::Text,
+    "An older issuer whose URLs, usage and other settings the new default gets, unless it has its own.",
+);
+
+/// The issuer that a request renews.
+pub(super) fn predecessor<'a>(
+    authority: &'a AuthorityRecord,
+    fields: &Fields,
+) -> Result<Option<&'a IssuerRecord>, VaultError> {
+    let reference = Some(text(fields, &RENEWS_SETTINGS)?).filter(|reference| !reference.is_empty());
+    reference
+        .map(|reference| authority.issuer_record(&reference))
+        .transpose()
+}
+
+/// The subject and the extensions for the certificate request of an issuer's successor.
+pub(super) fn request_content(
+    old: &IssuerRecord,
+    subject: &Name,
+    extensions: &Extensions,
+) -> Result<(Name, Extensions), VaultError> {
+    let (old, common_name) = (&old.certificate, subject.common_name());
+    if *subject != Name::default().with_common_name(&common_name) || *extensions != Extensions::default() {
+        return Err(invalid(
+            "renews sets the subject and the extensions; only common_name, with exclude_cn_from_sans, can be combined with it",
+        ));
+    }
+    let extensions = Extensions {
+        basic_constraints: old.extensions.basic_constraints,
+        verbatim: old.inherited_extensions(),
+        ..Extensions::default()
+    };
+    Ok((old.subject.with_common_name(&common_name), extensions))
+}
+
+/// Gives an issuer the settings of the one that the request renews, if any. Returns a warning.
+pub(super) fn inherit_settings(
+    edit: &mut Edit,
+    reference: &str,
+    fields: &Fields,
+) -> Result<Option<String>, VaultError> {
+    let Some(old) = predecessor(edit, fields)?.cloned() else {
+        return Ok(None);
+    };
+    let new = edit.issuer_mut(reference)?;
+    if new.created_ms <= old.created_ms || new.key_id.is_none() || !new.has_usage(Usage::Issuing) {
+        return Err(invalid(format!(
+            "issuer {} cannot replace {}: it must be newer, have its key and be allowed to issue",
+            new.label(),
+            old.label()
+        )));
+    }
+    // An issuer without `issuing-certificates` was retired or revoked, which its successor is not.
+    new.usages
+        .retain(|usage| *usage == Usage::Issuing || old.has_usage(*usage));
+    if new.not_after_behavior == NotAfterBehavior::Err {
+        new.not_after_behavior = old.not_after_behavior;
+    }
+    if new.certificate.public_key.kind() == old.certificate.public_key.kind() {
+        new.revocation_signature_algorithm = new
+            .revocation_signature_algorithm
+            .or(old.revocation_signature_algorithm);
+    }
+    if new.url_settings.is_empty() {
+        new.url_settings = old.url_settings.clone();
+        let (old_path, new_path) = (
+            format!("/issuer/{}/", old.label()),
+            format!("/issuer/{}/", new.id),
+        );
+        for url in new.url_settings.lists_mut().into_iter().flatten() {
+            *url = url.replace(&old.id, &new.id).replace(&old_path, &new_path);
+        }
+    }
+    let [old_urls, new_urls] = [&old, edit.issuer_record(reference)?].map(|issuer| {
+        let urls = edit.urls_of(issuer).unwrap_or_default();
+        urls.crl_distribution_points
+    });
+    Ok(new_urls.iter().find(|url| old_urls.contains(url)).map(|url| {
+        format!(
+            "The certificates of both issuers name the CRL at {url}, but each issuer has its own CRL. Give the new one other \
+             crl_distribution_points, for example with {{{{issuer_id}}}}."
+        )
+    }))
+}
