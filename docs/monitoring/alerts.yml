@@ -390,6 +390,15 @@ groups:
           summary: "Issuers of {{ $labels.job }} that expire soon or have a revoked chain: {{ $value }}; conclave status names them"
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveissuerexpiring
 
+      - alert: ConclaveCertificateProblems
+        expr: max by (job) (conclave_certificate_problems) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Problems of {{ $labels.job }} with roles, URLs, imported CAs or TLS: {{ $value }}; conclave doctor names them"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecertificateproblems
+
       - alert: ConclaveRevocationListStale
         expr: max by (job) (conclave_revocation_lists_stale) > 0
         for: 5m
@@ -401,7 +410,7 @@ groups:
 
       - alert: ConclaveCertificatesNotRenewed
         expr: max by (job) (conclave_certificates_without_successor) > 0
-        for: 1h
+        for: 5m
         labels:
           severity: warning
         annotations:

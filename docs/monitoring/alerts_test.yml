@@ -1113,15 +1113,15 @@ tests:
     interval: 1m
     input_series:
       - series: 'conclave_certificates_without_successor{job="conclave",instance="a"}'
-        values: 0 2x60 0
+        values: 0 2x5 0
       - series: 'conclave_certificates_without_successor{job="conclave",instance="b"}'
         values: NaN
     alert_rule_test:
       - alertname: ConclaveCertificatesNotRenewed
-        eval_time: 60m
+        eval_time: 5m
         exp_alerts: []
       - alertname: ConclaveCertificatesNotRenewed
-        eval_time: 61m
+        eval_time: 6m
         exp_alerts:
           - exp_labels:
               severity: warning
@@ -1130,7 +1130,31 @@ tests:
               summary: 'Certificates of conclave that expire soon without a successor: 2; conclave status names them'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecertificatesnotrenewed
       - alertname: ConclaveCertificatesNotRenewed
-        eval_time: 62m
+        eval_time: 7m
+        exp_alerts: []
+
+  - name: conclave_certificate_problems rises and clears, while a sealed node reports NaN
+    interval: 1m
+    input_series:
+      - series: 'conclave_certificate_problems{job="conclave",instance="a"}'
+        values: 0 2x15 0
+      - series: 'conclave_certificate_problems{job="conclave",instance="b"}'
+        values: NaN
+    alert_rule_test:
+      - alertname: ConclaveCertificateProblems
+        eval_time: 15m
+        exp_alerts: []
+      - alertname: ConclaveCertificateProblems
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'Problems of conclave with roles, URLs, imported CAs or TLS: 2; conclave doctor names them'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavecertificateproblems
+      - alertname: ConclaveCertificateProblems
+        eval_time: 17m
         exp_alerts: []
 
   - name: conclave_revocation_lists_unconfirmed rises and clears, while a sealed node reports NaN

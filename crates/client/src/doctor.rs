@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, Repetition, store_client::explain_unknown_route};
 use conclave_proto::{
-    certificates::CertificateStatus,
+    certificates::{CertificateHealth, CertificateStatus},
     doctor::{BackupTest, NodeChecklist},
     engine_keys::EngineKeyStatus,
 };
@@ -27,6 +27,11 @@ impl Client {
 
     /// Returns the issuers, revocation lists and certificates of PKI and SSH mounts that need attention. Requires `operate`.
     pub async fn certificate_status(&self) -> Result<CertificateStatus, ClientError> {
+        Ok(self.certificate_health().await?.status)
+    }
+
+    /// Like [`Self::certificate_status`], with the problems of roles, URLs and the node's own certificates.
+    pub async fn certificate_health(&self) -> Result<CertificateHealth, ClientError> {
         let response = self.get_json("engine-certificates").await;
         response
             .map_err(explain_unknown_route)

@@ -5,6 +5,7 @@
 //! connection closes without an alert, this module therefore connects again and sends nothing, to receive the
 //! alert.
 
+use conclave_files::certificate::CertificateInfo;
 use conclave_outbound::{HttpsProxy, format_time, tls_error};
 use conclave_pki::CertificateSubject;
 use futures::FutureExt;
@@ -14,7 +15,6 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// How long to wait for an alert. A node that accepts the certificate also responds immediately, with its
 /// HTTP/2 preface.
@@ -80,10 +80,8 @@ fn describe_alert(
     client_certificate: Option<&CertificateDer<'static>>,
 ) -> Option<String> {
     let der = client_certificate.map(CertificateDer::as_ref);
-    let certificate = der.and_then(|der| X509Certificate::from_der(der).ok());
-    let certificate = certificate.as_ref().map(|(_, certificate)| certificate);
     let description = match alert {
-        AlertDescription::CertificateExpired => match certificate.and_then(describe_validity_problem) {
+        AlertDescription::CertificateExpired => match der.and_then(describe_validity_problem) {
             Some(reason) => format!("the client certificate {reason}"),
             None => "the client certificate is expired or not yet valid by the node's clock, but valid by \
                  this host's; check both clocks"
@@ -114,12 +112,10 @@ fn describe_alert(
     Some(description)
 }
 
-fn describe_validity_problem(certificate: &X509Certificate<'_>) -> Option<String> {
+fn describe_validity_problem(der: &[u8]) -> Option<String> {
+    let certificate = CertificateInfo::from_der(der)?;
     let now_s = i64::try_from(UnixTime::now().as_secs()).ok()?;
-    let (from, until) = (
-        certificate.validity().not_before.timestamp(),
-        certificate.validity().not_after.timestamp(),
-    );
+    let (from, until) = (certificate.not_before_s, certificate.not_after_s);
     if now_s > until {
         Some(format!("expired on {}", format_time(until)))
     } else if now_s < from {

@@ -7,6 +7,7 @@
 
 pub use conclave_files::fingerprint::{Fingerprint, FingerprintPrefix, ParseFingerprintError};
 
+use conclave_files::chain_expiry::ChainExpiry;
 use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,6 +26,7 @@ pub struct Certificates {
     seen_certificates: Mutex<BTreeMap<Fingerprint, SeenCertificate>>,
     /// Hashes of the nodes' public keys. No certificate for one of these may be issued to anyone else.
     node_keys: watch::Sender<BTreeSet<KeyHash>>,
+    pub(super) own_expiry: watch::Sender<Option<ChainExpiry>>,
 }
 
 /// A certificate that was presented to this node, or that it presents itself.
@@ -34,7 +36,7 @@ pub struct SeenCertificate {
     pub name: String,
     /// Who presented it last.
     pub by: CertificatePresenter,
-    /// When it expires.
+    /// When it or a CA above it expires.
     pub expires: SystemTime,
     /// When it was last presented.
     pub last_shown: SystemTime,
@@ -79,6 +81,11 @@ impl Certificates {
     /// Whether a certificate is revoked.
     pub fn is_revoked(&self, fingerprint: &Fingerprint) -> bool {
         self.revocations.borrow().contains(&fingerprint.start())
+    }
+
+    /// When the certificate that this node presents to its peers, or a CA above it, expires.
+    pub fn own_expiry(&self) -> Option<ChainExpiry> {
+        self.own_expiry.borrow().clone()
     }
 
     /// How many are revoked.

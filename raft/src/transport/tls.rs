@@ -14,7 +14,9 @@ use super::{
 use crate::metric_definitions;
 use conclave_files::{
     FileError,
+    certificate::{AltName, CertificateInfo, system_time},
     certificate_flaws::{CertificateFlaw, describe_tls_error, explain_error},
+    chain_expiry::{ChainExpiry, read_all},
     pem,
 };
 use rustls::{
@@ -37,11 +39,10 @@ use std::{
     fmt,
     path::PathBuf,
     sync::{Arc, PoisonError, RwLock},
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The scheme of the URI that names a node in its certificate.
 pub const NODE_URI_SCHEME: &str = "conclave://";
@@ -199,13 +200,11 @@ pub fn placeholder_server_name() -> ServerName<'static> {
 /// # Errors
 /// Refuses a certificate without exactly one node's name, or whose name is malformed.
 pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName, CertifiedNameError> {
-    let (_, x509) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
-    let names = x509
-        .subject_alternative_name()
-        .map_err(|_| CertifiedNameError::Malformed)?
-        .ok_or(CertifiedNameError::Missing)?;
-    let mut nodes = names.value.general_names.iter().filter_map(|name| match name {
-        GeneralName::URI(uri) => uri.strip_prefix(NODE_URI_SCHEME),
+    let names = read_certificate(certificate)?
+        .alt_names
+        .ok_or(CertifiedNameError::Malformed)?;
+    let mut nodes = names.iter().filter_map(|name| match name {
+        AltName::Uri(uri) => uri.strip_prefix(NODE_URI_SCHEME),
         _ => None,
     });
     let name = nodes.next().ok_or(CertifiedNameError::Missing)?;
@@ -228,16 +227,8 @@ pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName,
     }
 }
 
-/// The end of a certificate's validity period.
-fn expiry_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, CertifiedNameError> {
-    let (_, x509) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
-    let seconds = u64::try_from(x509.validity().not_after.timestamp()).unwrap_or(0);
-    Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
-}
-
-fn public_key(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, CertifiedNameError> {
-    let (_, x509) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
-    Ok(x509.public_key().raw.to_vec())
+fn read_certificate(der: &[u8]) -> Result<CertificateInfo, CertifiedNameError> {
+    CertificateInfo::from_der(der).ok_or(CertifiedNameError::Malformed)
 }
 
 fn certified_name_in(
@@ -257,7 +248,10 @@ fn certified_name_in(
 pub(crate) struct TlsConfigs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    /// Connections close at the certificate's own expiry, because rustls still accepts an expired trust anchor.
     expires: SystemTime,
+    chain_expires: SystemTime,
+    cas: Arc<[CertificateInfo]>,
     /// Canceled when a reload replaces this configuration.
     reload_token: CancellationToken,
     lists: RevocationLists,
@@ -278,9 +272,9 @@ impl TlsConfigs {
         TlsConnector::from(Arc::clone(&self.client))
     }
 
-    /// When this node's own certificate expires.
+    /// When this node's own certificate or a CA above it expires.
     pub(crate) fn expires(&self) -> SystemTime {
-        self.expires
+        self.chain_expires
     }
 
     /// Records a peer's certificate as in use, and returns the tracker of the connection's validity.
@@ -295,13 +289,15 @@ impl TlsConfigs {
         let end_entity = chain
             .and_then(|chain| chain.first())
             .ok_or(CertifiedNameError::Missing)?;
-        let peer_expiry = expiry_time(end_entity)?;
-        self.certificates.note_node_key(&public_key(end_entity)?);
+        let certificate = read_certificate(end_entity)?;
+        let peer_expiry = system_time(certificate.not_after_s);
+        let chain_expiry = ChainExpiry::of(chain.unwrap_or_default(), &self.cas);
+        self.certificates.note_node_key(&certificate.public_key);
         let use_guard = self.certificates.in_use(
             Fingerprint::of(end_entity),
             certified_name(end_entity)?.to_string(),
             CertificatePresenter::Node(peer.to_owned()),
-            peer_expiry,
+            chain_expiry.map_or(peer_expiry, |expiry| system_time(expiry.not_after_s)),
         );
         Ok(
             CertificateValidity::begin(&self.reload_token, self.expires.min(peer_expiry))
@@ -325,6 +321,7 @@ impl TlsConfigs {
             || Ok(RevocationLists::default()),
             |path| RevocationLists::read(path, &ca_certificates).map_err(CertificateLoadError::Lists),
         )?;
+        let cas = read_all(&ca_certificates);
         let mut roots = RootCertStore::empty();
         for ca in ca_certificates {
             roots.add(ca).map_err(|error| FileError {
@@ -349,13 +346,15 @@ impl TlsConfigs {
             certificates: Arc::clone(&files.revocations.certificates),
             cluster: local_name.cluster.clone(),
         };
-        Self::build(chain, key, trust, files.is_alone).map_err(|error| load_error(describe_tls_error(&error)))
+        Self::build(chain, key, trust, cas, files.is_alone)
+            .map_err(|error| load_error(describe_tls_error(&error)))
     }
 
     fn build(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
         trust: Trust,
+        cas: Vec<CertificateInfo>,
         is_alone: bool,
     ) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -387,14 +386,21 @@ impl TlsConfigs {
             (Ok(()), Ok(())) => None,
         };
         let tls_error = |error: CertifiedNameError| TlsError::General(error.to_string());
-        let expires = expiry_time(&chain[0]).map_err(tls_error)?;
+        let certificate = read_certificate(&chain[0]).map_err(tls_error)?;
+        let (expires, chain_expiry) = (
+            system_time(certificate.not_after_s),
+            ChainExpiry::of(&chain, &cas),
+        );
+        let chain_expires = chain_expiry
+            .as_ref()
+            .map_or(expires, |expiry| system_time(expiry.not_after_s));
         let name = certified_name(&chain[0]).map_err(tls_error)?.to_string();
-        certificates.note_node_key(&public_key(&chain[0]).map_err(tls_error)?);
+        certificates.note_node_key(&certificate.public_key);
         let use_guard = certificates.in_use(
             Fingerprint::of(&chain[0]),
             name,
             CertificatePresenter::Itself,
-            expires,
+            chain_expires,
         );
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])?
@@ -409,10 +415,13 @@ impl TlsConfigs {
             .with_client_auth_cert(chain, key)?;
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
+        certificates.own_expiry.send_replace(chain_expiry);
         Ok(Self {
             server: Arc::new(server),
             client: Arc::new(client),
             expires,
+            chain_expires,
+            cas: cas.into(),
             reload_token: CancellationToken::new(),
             lists,
             certificates,
@@ -590,8 +599,7 @@ mod tests {
         let mut params = CertificateParams::default();
         params.not_after = rcgen::date_time_ymd(2021, 1, 1);
         let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(1_609_459_200);
-        assert_eq!(expiry_time(signed.der()), Ok(end));
+        assert_eq!(read_certificate(signed.der()).unwrap().not_after_s, 1_609_459_200);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::{
     call::{Call, Json, PartitionTolerantCall},
     errors::NativeError,
 };
-use conclave_files::pem;
+use conclave_files::{certificate::CertificateInfo, pem};
 use conclave_identity::{ClientCertificate, RevokedCertificate};
 use conclave_proto::messages::{
     AuthorityRotated, CertificateList, CertificateRevoked, ErrorCode, KnownCertificate, RevokeCertificate,
@@ -20,7 +20,6 @@ use std::{
     collections::BTreeMap,
     time::{SystemTime, UNIX_EPOCH},
 };
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 pub(super) async fn list(
     PartitionTolerantCall(call): PartitionTolerantCall,
@@ -88,9 +87,9 @@ impl RevocationTarget {
                     .map_err(|error| invalid(&format!("certificate: {error}")))?;
                 let leaf = chain.first().cloned();
                 let leaf = leaf.ok_or_else(|| invalid("certificate: contains no certificate"))?;
-                let (_, certificate) =
-                    X509Certificate::from_der(&leaf).map_err(|_| invalid("certificate: cannot be parsed"))?;
-                if certificate.is_ca() {
+                let certificate = CertificateInfo::from_der(&leaf)
+                    .ok_or_else(|| invalid("certificate: cannot be parsed"))?;
+                if certificate.is_ca == Some(true) {
                     return Err(invalid(
                         "certificate: a CA certificate cannot be revoked; remove it from \
                          tls.client_authority or tls.node_authority and send SIGHUP",

@@ -9,7 +9,7 @@ use conclave_api::AppState;
 use conclave_audit::AuditCapacity;
 use conclave_config::keep_days;
 use conclave_proto::{
-    certificates::CertificateStatus,
+    certificates::CertificateHealth,
     engine_keys::EngineKeyStatus,
     messages::{NodeRole, Status, VerificationProgress},
 };
@@ -36,7 +36,7 @@ pub(super) async fn engine_keys(
 
 pub(super) async fn engine_certificates(
     PartitionTolerantCall(call): PartitionTolerantCall,
-) -> Result<Json<CertificateStatus>, NativeError> {
+) -> Result<Json<CertificateHealth>, NativeError> {
     call.app.operator.look_at_status(&call.caller).await?;
     Ok(Json(conclave_certificates::certificate_status(&call.app).await?))
 }

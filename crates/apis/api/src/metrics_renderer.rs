@@ -3,6 +3,7 @@
 
 use conclave_audit::AuditCapacity;
 use conclave_cluster::node::Cluster;
+use conclave_files::chain_expiry::ChainExpiry;
 use conclave_process::telemetry;
 use conclave_seal::Sealer;
 use conclave_server::Tls;
@@ -36,6 +37,11 @@ impl MetricsRenderer {
     /// The names in the API certificate, which the metrics listener also accepts as `Host`.
     pub fn certificate_names(&self) -> Vec<String> {
         self.tls.current().names.clone()
+    }
+
+    /// See [`Tls::expiries`].
+    pub fn certificate_expiries(&self) -> Vec<(&'static str, ChainExpiry)> {
+        self.tls.expiries()
     }
 
     /// Keeps the histograms' memory bounded even without scrapes, until `stop` is cancelled.

@@ -10,7 +10,7 @@
 //! | 4 | for how many days before its expiry a missing successor is reported |
 //! | 24 | random |
 
-use crate::{Certificate, CertificateKind, DAY_MS, Requester, layout::Layout};
+use crate::{Certificate, CertificateKind, DAY_MS, DEFAULT_RETENTION_MS, Requester, layout::Layout};
 use conclave_cluster::model::NameHmac;
 use conclave_types::random::random_bytes;
 
@@ -32,7 +32,7 @@ pub(crate) const WARNING_DAYS_MAX: u64 = 14;
 pub(crate) struct IndexKey(pub u128);
 
 /// The bits that the key of every matching record has.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyFilter(u128);
 
 impl IndexKey {
@@ -87,11 +87,15 @@ impl IndexKey {
         (self.0 >> NAME_SET_SHIFT) as u64 & NAME_SET_MASK
     }
 
-    /// Whether the certificate is still valid, but should have been renewed by now.
+    /// Whether the certificate should have been renewed by now.
     pub(crate) fn is_due_for_renewal(self, now_ms: u64) -> bool {
-        let warning_ms = ((self.0 >> WARNING_SHIFT) as u64 & 0xf) * DAY_MS;
-        let remaining_ms = (u64::from(self.expiry_s()) * 1000).checked_sub(now_ms);
-        remaining_ms.is_some_and(|remaining_ms| remaining_ms < warning_ms)
+        self.is_within(((self.0 >> WARNING_SHIFT) as u64 & 0xf) * DAY_MS, now_ms)
+    }
+
+    /// Whether a warning that starts this long before the expiry applies. It lasts while the certificate is stored.
+    pub(crate) fn is_within(self, warning_ms: u64, now_ms: u64) -> bool {
+        let expiry_ms = u64::from(self.expiry_s()) * 1000;
+        expiry_ms.saturating_sub(now_ms) < warning_ms && now_ms < expiry_ms + DEFAULT_RETENTION_MS
     }
 
     pub(crate) fn handle(self) -> NameHmac {
@@ -187,9 +191,18 @@ mod tests {
             let (key, expiry_ms) = (key(&layout, &certificate), certificate.not_after_ms);
             assert!((IndexKey::first_at(expiry_ms)..=IndexKey::last_at(expiry_ms)).contains(&key));
             let start_ms = expiry_ms - warning_days * DAY_MS;
-            let are_due =
-                [start_ms, start_ms + 1, expiry_ms + 1].map(|now_ms| key.is_due_for_renewal(now_ms));
-            assert_eq!(are_due, [false, warning_days > 0, false], "{validity_days}");
+            let are_due = [
+                start_ms,
+                start_ms + 1,
+                expiry_ms + 1,
+                expiry_ms + DEFAULT_RETENTION_MS,
+            ]
+            .map(|now_ms| key.is_due_for_renewal(now_ms));
+            assert_eq!(
+                are_due,
+                [false, warning_days > 0, warning_days > 0, false],
+                "{validity_days}"
+            );
         }
     }
 }

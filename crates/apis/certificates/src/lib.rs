@@ -26,7 +26,7 @@
 //! | `chains` | whether a certificate or a CA above it is revoked |
 //! | `status` | what operators must act on, in all mounts |
 //! | `unexpired` | whether an issuer has unexpired certificates |
-//! | `problems` | what keeps an issuer from issuing |
+//! | `problems` | when an issuer needs a successor |
 //! | `removal` | destroying a removed mount's records |
 //! | `metric_definitions` | names and descriptions of the metrics |
 //!

@@ -1,7 +1,7 @@
 //! The names, units and help texts of the metrics about issued certificates. No label names a mount, an issuer or a host.
 
 use crate::CertificateKind;
-use conclave_proto::certificates::CertificateStatus;
+use conclave_proto::certificates::{CertificateHealth, CertificateProblem, CertificateStatus};
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
 const ISSUED: &str = "conclave_certificates_issued_total";
@@ -11,6 +11,7 @@ const STORED: &str = "conclave_certificates_stored";
 const REVOCATIONS: &str = "conclave_revocations_stored";
 const WITHOUT_SUCCESSOR: &str = "conclave_certificates_without_successor";
 const EXPIRING_ISSUERS: &str = "conclave_issuers_expiring";
+const PROBLEMS: &str = "conclave_certificate_problems";
 const STALE_LISTS: &str = "conclave_revocation_lists_stale";
 const UNCONFIRMED_LISTS: &str = "conclave_revocation_lists_unconfirmed";
 
@@ -40,13 +41,18 @@ pub(crate) fn register() {
     describe_gauge!(
         WITHOUT_SUCCESSOR,
         Unit::Count,
-        "Issued certificates that expire soon, and whose names no later certificate has"
+        "Issued certificates that expire soon or expired recently, and that their requester has not renewed"
     );
     describe_gauge!(
         EXPIRING_ISSUERS,
         Unit::Count,
-        "Issuers of PKI mounts that have expired, are in the last third and the last 30 days of their \
-         validity, or have a revoked certificate in their chain"
+        "Issuers of PKI mounts whose chain is revoked, or will soon be too short-lived for their roles"
+    );
+    describe_gauge!(
+        PROBLEMS,
+        Unit::Count,
+        "PKI roles that cannot issue, URLs without a route, CAs imported without their revocations, and this \
+         node's own chains that expire soon"
     );
     describe_gauge!(STALE_LISTS, Unit::Count, "CRLs whose renewal is overdue");
     describe_gauge!(
@@ -73,7 +79,12 @@ pub(crate) fn count_publication() {
 }
 
 /// Without a status, the gauges are `NaN`.
-pub(crate) fn set_status(status: Option<&CertificateStatus>) {
+pub(crate) fn set_status(health: Option<&CertificateHealth>) {
+    // Issuers have their own gauge.
+    let is_counted = |problem: &&CertificateProblem| problem.kind != CertificateProblem::ISSUER;
+    let count = health.map(|health| health.problems.iter().filter(is_counted).count());
+    gauge!(PROBLEMS).set(count.map_or(f64::NAN, |count| count as f64));
+    let status = health.map(|health| &health.status);
     let set = |name: &'static str, value: fn(&CertificateStatus) -> u64| {
         gauge!(name).set(status.map_or(f64::NAN, |status| value(status) as f64));
     };

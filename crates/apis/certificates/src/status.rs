@@ -1,17 +1,16 @@
-//! What operators must act on: expiring or revoked issuers, stale CRLs, revocations that may be missing, and certificates that
-//! were not renewed. Every unsealed node checks its own state and sets its gauges.
+//! What operators must act on: issuers, roles and URLs that fail now or soon, the node's own chains, stale CRLs, revocations that
+//! may be missing, and certificates that were not renewed. Every unsealed node checks its own state and sets its gauges.
 
 use crate::{
-    CertificateStore, DAY_MS, LOG_TARGET, ListInfo, ListSpec, Result,
-    chains::{ChainLink, SignerSpec, Signers},
-    metric_definitions as metrics,
-    successors::LISTED_MAX,
+    CertificateStore, ChainCheck, IssuerSpec, LOG_TARGET, ListInfo, ListSpec, Result,
+    metric_definitions as metrics, successors::LISTED_MAX,
 };
 use conclave_api::AppState;
 use conclave_audit::redact_tokens;
 use conclave_jobs::{TaskFuture, record_success};
 use conclave_proto::certificates::{
-    CertificateStatus, ExpiringCertificate, ExpiringIssuer, MissingRevocations, StaleList,
+    CertificateHealth, CertificateProblem, ExpiringCertificate, ExpiringIssuer, MissingRevocations,
+    StaleList, mount_command,
 };
 use conclave_service::mounts::{Engine, EngineType, LocatedMount};
 use futures::{FutureExt, future::BoxFuture};
@@ -27,7 +26,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum pause between two checks, as a multiple of the time that a check takes.
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-const ISSUER_WARNING_MS_MAX: u64 = 30 * DAY_MS;
 /// How long the first publication of a CRL may take.
 const FIRST_PUBLICATION_MS: u64 = 10 * 60 * 1000;
 
@@ -45,28 +43,11 @@ type DescribeFn =
 pub struct MountDescription {
     /// The issuers that can issue and that expire.
     pub issuers: Vec<IssuerSpec>,
-    pub signers: Vec<SignerSpec>,
     pub lists: Vec<ListSpec>,
-}
-
-pub struct IssuerSpec {
-    /// Its name, or otherwise its ID.
-    pub name: String,
-    pub serial: String,
-    pub not_before_ms: u64,
-    pub not_after_ms: u64,
-    /// Whether a successor has taken over, so that its expiry does not matter.
-    pub is_replaced: bool,
-    /// Its own certificate, and those of its parents that the mount has.
-    pub chain: Vec<ChainLink>,
-}
-
-/// The CAs in the mounts of one namespace. Each issuer is checked against the revocations of all those mounts.
-#[derive(Default)]
-struct Hierarchy {
-    /// Each with the path of its mount.
-    issuers: Vec<(String, IssuerSpec)>,
-    signers: Signers,
+    /// Those that only the engine can find.
+    pub problems: Vec<CertificateProblem>,
+    /// The `expiry_warning` of each role that has one.
+    pub expiry_warnings_ms: BTreeMap<String, u64>,
 }
 
 /// The list is global because it depends only on the program, and the native API must not know the engines.
@@ -83,9 +64,16 @@ fn find_engine(engine: Engine) -> Option<&'static CertificateEngine> {
 }
 
 /// The state of all mounts, as this node has applied it. It checks no permission.
-pub fn certificate_status(app: &Arc<AppState>) -> BoxFuture<'_, Result<CertificateStatus>> {
+pub fn certificate_status(app: &Arc<AppState>) -> BoxFuture<'_, Result<CertificateHealth>> {
     async move {
-        let mut status = check_mounts(app).await?;
+        let mut health = evaluate(app).await?;
+        let mut counts = BTreeMap::<String, usize>::new();
+        health.problems.retain(|problem| {
+            let count = counts.entry(problem.kind.clone()).or_default();
+            *count += 1;
+            *count <= LISTED_MAX
+        });
+        let status = &mut health.status;
         status
             .expiring_issuers
             .sort_by_key(|issuer| (issuer.revoked_in.is_none(), issuer.not_after_ms));
@@ -94,7 +82,7 @@ pub fn certificate_status(app: &Arc<AppState>) -> BoxFuture<'_, Result<Certifica
         status.stale_lists.truncate(LISTED_MAX);
         status.missing_revocations.truncate(LISTED_MAX);
         status.unreadable_mounts.truncate(LISTED_MAX);
-        Ok(status)
+        Ok(health)
     }
     .boxed()
 }
@@ -107,10 +95,10 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
         loop {
             sleep(pause).await;
             let start_time = Instant::now();
-            match check_mounts(&app).await {
-                Ok(status) => {
-                    metrics::set_status(Some(&status));
-                    if status.unreadable_mounts.is_empty() {
+            match evaluate(&app).await {
+                Ok(health) => {
+                    metrics::set_status(Some(&health));
+                    if health.status.unreadable_mounts.is_empty() {
                         record_success();
                     }
                 }
@@ -125,89 +113,76 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
     .boxed()
 }
 
-async fn check_mounts(app: &Arc<AppState>) -> Result<CertificateStatus> {
+async fn evaluate(app: &Arc<AppState>) -> Result<CertificateHealth> {
     // An idle cluster's state time does not advance.
     let clock_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-    let mut status = CertificateStatus {
-        time_ms: clock_ms.max(app.cluster.view().time_ms()),
-        ..CertificateStatus::default()
-    };
+    let (mut health, now_ms) = (
+        CertificateHealth::default(),
+        clock_ms.max(app.cluster.view().time_ms()),
+    );
+    health.status.time_ms = now_ms;
+    let expiries = app.exposition.certificate_expiries();
+    health.tls_expiry_ms = expiries.iter().map(|(_, expiry)| expiry.time_ms()).min();
+    for (name, expiry) in expiries.iter().filter(|(_, expiry)| expiry.is_soon(now_ms)) {
+        let problem = CertificateProblem::of_tls(name, expiry.ca.as_deref(), expiry.time_ms(), now_ms);
+        health.problems.push(problem);
+    }
     let mounts = app.mounts_of_type(|engine| find_engine(engine).is_some()).await?;
-    let mut hierarchies = BTreeMap::<String, Hierarchy>::new();
+    let mut reported_issuers = BTreeSet::new();
     for mount in mounts {
         let path = mount.namespace.path_of(&mount.path);
-        let hierarchy = hierarchies.entry(mount.namespace.path_of("")).or_default();
-        status.mounts += 1;
+        health.status.mounts += 1;
         // One mount's failure must not hide the problems of the others.
-        if let Err(error) = check_mount(app, &mount, &path, &mut status, hierarchy).await {
+        if let Err(error) = check_mount(app, &mount, &path, &mut health, &mut reported_issuers).await {
             app.sealer.keyring()?;
             tracing::debug!(target: LOG_TARGET, %error, "failed to check the certificates of a mount");
-            status.unreadable_mounts.push(path);
+            health.status.unreadable_mounts.push(path);
         }
     }
-    let mut reported_issuers = BTreeSet::new();
-    for hierarchy in hierarchies.into_values() {
-        check_issuers(hierarchy, &mut status, &mut reported_issuers);
-    }
+    let status = &mut health.status;
     // An issuer's own certificate is stored by the mount that signed it, which may be a different one.
     let listed_count = status.without_successor.len();
     status.without_successor.retain(|certificate| {
         !reported_issuers.contains(&(certificate.serial_number.clone(), certificate.not_after_ms))
     });
     status.without_successor_count -= (listed_count - status.without_successor.len()) as u64;
-    Ok(status)
+    Ok(health)
 }
 
-/// Adds the issuers that need a successor to `status`, and the serial number and expiry of each to `reported_issuers`.
-fn check_issuers(
-    hierarchy: Hierarchy,
-    status: &mut CertificateStatus,
-    reported_issuers: &mut BTreeSet<(String, u64)>,
-) {
-    for (mount, issuer) in hierarchy.issuers {
-        let revoked_in = hierarchy
-            .signers
-            .revoking_mount(&issuer.chain)
-            .unwrap_or_else(|error| {
-                tracing::debug!(target: LOG_TARGET, %error, "failed to check the chain of an issuer");
-                if !status.unreadable_mounts.contains(&mount) {
-                    status.unreadable_mounts.push(mount.clone());
-                }
-                None
-            });
-        if revoked_in.is_some() || (!issuer.is_replaced && is_expiring(&issuer, status.time_ms)) {
-            reported_issuers.insert((issuer.serial, issuer.not_after_ms));
-            status.expiring_issuers.push(ExpiringIssuer {
-                mount,
-                issuer: issuer.name,
-                not_after_ms: issuer.not_after_ms,
-                revoked_in: revoked_in.map(str::to_owned),
-            });
-        }
-    }
-}
-
-/// Adds a mount's lists and certificates to `status`, and its CAs to `hierarchy`.
+/// Adds a mount's state to `health`, and the serial number and expiry of each issuer that it reports to `reported_issuers`.
 async fn check_mount(
     app: &Arc<AppState>,
     mount: &Arc<LocatedMount>,
     path: &str,
-    status: &mut CertificateStatus,
-    hierarchy: &mut Hierarchy,
+    health: &mut CertificateHealth,
+    reported_issuers: &mut BTreeSet<(String, u64)>,
 ) -> Result<()> {
+    let CertificateHealth { status, problems, .. } = health;
     let Some(engine) = find_engine(mount.mount.engine) else {
         return Ok(());
     };
     let (store, now_ms) = (CertificateStore::new(app, mount), status.time_ms);
     let description = (engine.describe)(app, mount).await?;
     let snapshot = store.local_snapshot(now_ms).await?;
+    problems.extend(description.problems);
     for issuer in description.issuers {
-        hierarchy.issuers.push((path.to_owned(), issuer));
-    }
-    for signer in description.signers {
-        hierarchy.signers.add(path, &snapshot, signer);
+        let revocation = ChainCheck::new(app).await?.issuer(&store.path, &issuer.id)?;
+        if revocation.is_some() || issuer.is_expiring(now_ms) {
+            let item = ExpiringIssuer {
+                mount: path.to_owned(),
+                issuer: issuer.name.clone(),
+                not_after_ms: issuer.chain_expiry_ms,
+                revoked_in: revocation.map(|revocation| revocation.mount),
+            };
+            problems.push(issuer.explain(&item, now_ms));
+            status.expiring_issuers.push(item);
+            reported_issuers.insert((issuer.serial, issuer.not_after_ms));
+        }
     }
     for list in description.lists {
+        if list.unconfirmed_import_ms.is_some() {
+            problems.push(unconfirmed_import(engine.engine_type.name, path, &list));
+        }
         let info = snapshot.list_info(&list.name)?;
         if is_stale(&list, info, now_ms) {
             status.stale_lists.push(StaleList {
@@ -225,7 +200,7 @@ async fn check_mount(
             });
         }
     }
-    let census = store.census(&snapshot).await?;
+    let census = store.census(&snapshot, description.expiry_warnings_ms).await?;
     status.certificates += census.certificates;
     status.revocations += census.revocations;
     status.without_successor_count += census.overdue_count;
@@ -248,9 +223,19 @@ async fn check_mount(
     Ok(())
 }
 
-fn is_expiring(issuer: &IssuerSpec, now_ms: u64) -> bool {
-    let validity_ms = issuer.not_after_ms.saturating_sub(issuer.not_before_ms);
-    issuer.not_after_ms.saturating_sub(now_ms) <= (validity_ms / 3).min(ISSUER_WARNING_MS_MAX)
+fn unconfirmed_import(engine: &str, mount: &str, list: &ListSpec) -> CertificateProblem {
+    let ca = if list.issuer.is_empty() {
+        "a CA"
+    } else {
+        list.issuer.as_str()
+    };
+    let message = format!("Revocations may be missing: {ca} in {mount} was imported without its list");
+    let advice = format!(
+        "Run {} with its last one, or, if it has revoked nothing, {}.",
+        mount_command(engine, "revocation import FILE", mount),
+        mount_command(engine, "revocation confirm", mount)
+    );
+    CertificateProblem::new(CertificateProblem::IMPORT, mount, message, &advice)
 }
 
 /// Whether half of the time that a list has for its renewal has passed.
@@ -267,22 +252,7 @@ fn is_stale(list: &ListSpec, info: Option<ListInfo>, now_ms: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_issuer_is_expiring_in_its_last_third_and_month() {
-        for (validity_days, first_day) in [(30, 20), (3650, 3620)] {
-            let issuer = IssuerSpec {
-                name: String::new(),
-                serial: String::new(),
-                not_before_ms: 0,
-                not_after_ms: validity_days * DAY_MS,
-                is_replaced: false,
-                chain: Vec::new(),
-            };
-            let are_expiring = [first_day - 1, first_day, 4000].map(|day| is_expiring(&issuer, day * DAY_MS));
-            assert_eq!(are_expiring, [false, true, true]);
-        }
-    }
+    use crate::DAY_MS;
 
     #[test]
     fn a_list_is_stale_halfway_from_its_renewal_to_its_expiry() {
@@ -291,6 +261,7 @@ mod tests {
             issuer: String::new(),
             created_ms: 0,
             renews: true,
+            unconfirmed_import_ms: None,
         };
         let info = Some(ListInfo {
             number: 1,

@@ -1,18 +1,18 @@
-//! Finds certificates without a successor: an unrevoked certificate of the same kind and names that expires later.
+//! Finds certificates without a successor: an unrevoked certificate of the same kind, names and requester that expires later.
 //!
-//! It scans the index and decrypts nothing, so it compares fingerprints. Among a million certificates, one in 70,000 that has no
-//! successor seems to have one.
+//! It compares the names' fingerprints in the index, and decrypts only the selected certificates and later ones with their names.
 
 use crate::{
-    Certificate, CertificateStore, DAY_MS, Result, Snapshot,
-    index_key::{IndexKey, WARNING_DAYS_MAX},
+    Certificate, CertificateKind, CertificateStore, DAY_MS, Result, Snapshot,
+    index_key::{IndexKey, KeyFilter, WARNING_DAYS_MAX},
     layout::{halves, kind},
     snapshot::stop_if,
     store::Work,
 };
 use conclave_cluster::model::{LeaseId, NameHmac};
 use std::{
-    collections::{HashMap, HashSet},
+    cell::RefCell,
+    collections::{BTreeMap, HashMap, HashSet},
     ops::ControlFlow,
     sync::Arc,
     time::Duration,
@@ -31,10 +31,15 @@ const REUSE_MAX: Duration = Duration::from_secs(10 * 60);
 pub(crate) struct Successors {
     /// How the IDs of revoked certificates end.
     revoked: HashSet<[u8; 8]>,
-    /// For each of their sets of names, the latest expiry of an unrevoked certificate.
-    latest_expiries: HashMap<u64, u32>,
+    /// For each of their sets of names, the unrevoked certificates that are not in `latest_expiries` yet, by ascending expiry.
+    unread: RefCell<HashMap<u64, Vec<(u32, LeaseId)>>>,
+    /// For a set of names and a requester, the latest expiry of an unrevoked certificate.
+    latest_expiries: RefCell<HashMap<(u64, RequesterDigest), u32>>,
+    snapshot: Snapshot,
     scanned_count: u64,
 }
+
+type RequesterDigest = [u8; 8];
 
 /// A mount's totals, and the certificates that should have been renewed.
 #[derive(Default)]
@@ -52,9 +57,46 @@ pub(crate) struct CensusCache(tokio::sync::Mutex<Option<(Arc<Census>, Instant)>>
 
 impl Successors {
     /// Whether one of the selected certificates is unrevoked and has no successor.
-    pub(crate) fn is_last(&self, key: IndexKey, lease: LeaseId) -> bool {
-        self.latest_expiries.get(&key.name_set()) == Some(&key.expiry_s())
-            && !self.revoked.contains(&halves(lease.0).1)
+    pub(crate) fn is_last(&self, key: IndexKey, lease: LeaseId) -> Result<bool> {
+        if self.revoked.contains(&halves(lease.0).1) {
+            return Ok(false);
+        }
+        let Some(requester) = self.requester(lease)? else {
+            return Ok(false);
+        };
+        let (mut unread, mut latest_expiries) = (self.unread.borrow_mut(), self.latest_expiries.borrow_mut());
+        let unread = unread.entry(key.name_set()).or_default();
+        // Each later certificate is decrypted at most once, however many share the names.
+        loop {
+            if let Some(expiry_s) = latest_expiries.get(&(key.name_set(), requester)) {
+                return Ok(*expiry_s <= key.expiry_s());
+            }
+            let Some((expiry_s, later_lease)) = unread.pop_if(|(expiry_s, _)| *expiry_s > key.expiry_s())
+            else {
+                return Ok(true);
+            };
+            if let Some(later_requester) = self.requester(later_lease)? {
+                latest_expiries
+                    .entry((key.name_set(), later_requester))
+                    .or_insert(expiry_s);
+            }
+        }
+    }
+
+    /// The entity tells apart roles of one name in two auth mounts. Any operator can renew a CA.
+    fn requester(&self, lease: LeaseId) -> Result<Option<RequesterDigest>> {
+        Ok(self.snapshot.certificate_by_id(lease)?.map(|stored| {
+            if stored.certificate.kind == CertificateKind::Ca {
+                return RequesterDigest::default();
+            }
+            let (name, entity) = (
+                stored.requester.name,
+                stored.requester.entity_id.unwrap_or_default(),
+            );
+            self.snapshot
+                .layout
+                .digest("requester", &format!("{name}\0{entity}"))
+        }))
     }
 }
 
@@ -70,43 +112,76 @@ impl Snapshot {
             revoked.insert(halves(lease.0).1);
             Ok(ControlFlow::Continue(()))
         })?;
-        let (mut latest_expiries, mut scanned_count) = (HashMap::new(), 0);
+        let (mut unread, mut scanned_count) = (HashMap::<u64, Vec<_>>::new(), 0);
         self.scan(kind::CERTIFICATE, &[], start.handle(), &mut |handle, lease| {
             let key = IndexKey::from(handle);
             scanned_count += 1;
-            if (is_selected(key) || latest_expiries.contains_key(&key.name_set()))
+            if (is_selected(key) || unread.contains_key(&key.name_set()))
                 && !revoked.contains(&halves(lease.0).1)
             {
-                latest_expiries.insert(key.name_set(), key.expiry_s());
+                let certificates = unread
+                    .entry(key.name_set())
+                    .or_insert_with(|| Vec::with_capacity(1));
+                certificates.push((key.expiry_s(), lease));
             }
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(Successors {
             revoked,
-            latest_expiries,
+            unread: RefCell::new(unread),
+            latest_expiries: RefCell::default(),
+            snapshot: self.clone(),
             scanned_count,
         })
     }
 
-    fn census(&self) -> Result<Census> {
+    fn census(&self, role_warnings_ms: &BTreeMap<String, u64>) -> Result<Census> {
         let now_ms = self.now_ms();
-        let successors = self.successors(IndexKey(0), &|key| key.is_due_for_renewal(now_ms))?;
+        // A role sets two of 16 bits, so there are few filters however many roles there are.
+        let mut filters = BTreeMap::<KeyFilter, u64>::new();
+        for (role, warning_ms) in role_warnings_ms {
+            let mut filter = KeyFilter::default();
+            filter.add_role(&self.layout, role);
+            let longest_ms = filters.entry(filter).or_default();
+            *longest_ms = (*longest_ms).max(*warning_ms);
+        }
+        let may_be_due = |key: IndexKey| {
+            key.is_due_for_renewal(now_ms)
+                || filters
+                    .iter()
+                    .any(|(filter, warning_ms)| filter.may_match(key) && key.is_within(*warning_ms, now_ms))
+        };
+        let is_due = |key: IndexKey, certificate: &Certificate| {
+            let warning_ms = certificate
+                .role
+                .as_ref()
+                .and_then(|role| role_warnings_ms.get(role));
+            // Otherwise no renewal could clear a warning that is longer than the certificate's validity.
+            let half_ms = certificate.not_after_ms.saturating_sub(certificate.not_before_ms) / 2;
+            key.is_due_for_renewal(now_ms)
+                || warning_ms.is_some_and(|warning_ms| key.is_within(half_ms.min(*warning_ms), now_ms))
+        };
+        let successors = self.successors(IndexKey(0), &may_be_due)?;
         let mut census = Census {
             certificates: successors.scanned_count,
             revocations: successors.revoked.len() as u64,
             ..Census::default()
         };
-        let (first, last) = (
-            IndexKey::first_at(now_ms),
-            IndexKey::last_at(now_ms + WARNING_DAYS_MAX * DAY_MS),
-        );
-        self.scan(kind::CERTIFICATE, &[], first.handle(), &mut |handle, lease| {
+        let longest_ms = filters
+            .values()
+            .copied()
+            .fold(WARNING_DAYS_MAX * DAY_MS, u64::max);
+        let last = IndexKey::last_at(now_ms.saturating_add(longest_ms));
+        self.scan(kind::CERTIFICATE, &[], NameHmac::NONE, &mut |handle, lease| {
             let key = IndexKey::from(handle);
-            if key.is_due_for_renewal(now_ms) && successors.is_last(key, lease) {
+            if may_be_due(key)
+                && successors.is_last(key, lease)?
+                && let Some(stored) = self.certificate_by_id(lease)?
+                && is_due(key, &stored.certificate)
+            {
                 census.overdue_count += 1;
                 if census.overdue.len() < LISTED_MAX {
-                    let stored = self.certificate_by_id(lease)?;
-                    census.overdue.extend(stored.map(|stored| stored.certificate));
+                    census.overdue.push(stored.certificate);
                 }
             }
             Ok(stop_if(key > last))
@@ -117,7 +192,11 @@ impl Snapshot {
 
 impl CertificateStore {
     /// The census of this snapshot or, for a large mount, a recent one.
-    pub(crate) async fn census(&self, snapshot: &Snapshot) -> Result<Arc<Census>> {
+    pub(crate) async fn census(
+        &self,
+        snapshot: &Snapshot,
+        role_warnings_ms: BTreeMap<String, u64>,
+    ) -> Result<Arc<Census>> {
         let memory = self.memory();
         let mut cached = memory.census.0.lock().await;
         let start_time = Instant::now();
@@ -125,8 +204,10 @@ impl CertificateStore {
             return Ok(census.clone());
         }
         let census = Arc::new(
-            self.read_blocking(Work::WholeMount, snapshot, Snapshot::census)
-                .await?,
+            self.read_blocking(Work::WholeMount, snapshot, move |snapshot| {
+                snapshot.census(&role_warnings_ms)
+            })
+            .await?,
         );
         let until = Instant::now() + (start_time.elapsed() * REUSE_FACTOR).min(REUSE_MAX);
         let is_large = census.certificates + census.revocations >= CACHED_RECORDS_MIN;

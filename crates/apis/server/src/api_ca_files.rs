@@ -2,11 +2,9 @@
 //! so learn a new CA before it is used.
 
 use conclave_config::TlsSection;
-use conclave_files::pem;
+use conclave_files::{certificate::is_signed_by, pem};
 use conclave_pki::certificate_pem;
-use rustls_pki_types::CertificateDer;
 use std::path::PathBuf;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Reads the API's CA certificates from the node's TLS files.
 pub struct ApiCaFiles {
@@ -32,9 +30,12 @@ impl ApiCaFiles {
         let chain = pem::certificates(&self.certificate).ok()?;
         let last = chain.last()?;
         let nodes = pem::certificates(&self.node_ca).unwrap_or_default();
-        let cas = if nodes.iter().any(|ca| has_signed(ca, last) || ca == last) {
+        let cas = if nodes
+            .iter()
+            .any(|ca| is_signed_by(last, ca) == Some(true) || ca == last)
+        {
             nodes
-        } else if chain.len() > 1 && has_signed(last, last) {
+        } else if chain.len() > 1 && is_signed_by(last, last) == Some(true) {
             vec![last.clone()]
         } else {
             return None;
@@ -47,15 +48,6 @@ impl ApiCaFiles {
     pub fn by_pem(&self) -> Option<String> {
         self.to_pem()
     }
-}
-
-fn has_signed(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
-    let parse = |der| X509Certificate::from_der(der).map(|(_, certificate)| certificate);
-    let (Ok(ca), Ok(certificate)) = (parse(ca), parse(certificate)) else {
-        return false;
-    };
-    certificate.issuer().as_raw() == ca.subject().as_raw()
-        && certificate.verify_signature(Some(ca.public_key())).is_ok()
 }
 
 #[cfg(test)]

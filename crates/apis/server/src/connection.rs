@@ -10,7 +10,9 @@ use super::{
     tls::{LoadedTls, Tls},
     wakers::ConnectionWakers,
 };
-use conclave_files::certificate_flaws::describe_io_error;
+use conclave_files::{
+    certificate::system_time, certificate_flaws::describe_io_error, chain_expiry::ChainExpiry,
+};
 use conclave_identity::ConnectionIdentity;
 use conclave_raft::transport::{
     certificates::{CertificatePresenter, CertificateUseGuard},
@@ -152,11 +154,12 @@ fn track_certificate(
         .certificate
         .as_ref()
         .filter(|certificate| !certificate.is_device())?;
+    let expiry = ChainExpiry::of(&identity.for_logins, &tls.current().client_cas);
     Some(tls.certificates.in_use(
         certificate.fingerprint,
         certificate.principal.to_string(),
         CertificatePresenter::Client(remote.ip().to_canonical().to_string()),
-        certificate.not_after,
+        expiry.map_or(certificate.not_after, |expiry| system_time(expiry.not_after_s)),
     ))
 }
 

@@ -10,7 +10,9 @@
 
 use conclave_config::{ClientCaBundle, TlsSection};
 use conclave_files::{
+    certificate::{AltName, CertificateInfo, system_time},
     certificate_flaws::{CertificateFlaw, describe_tls_error},
+    chain_expiry::{ChainExpiry, read_all},
     pem,
 };
 use conclave_identity::{CertRoleLookup, ClientVerifier, Handshake};
@@ -31,10 +33,9 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::{
     sync::{Arc, OnceLock, PoisonError, RwLock},
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 use tokio_util::sync::CancellationToken;
-use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certificate, time::ASN1Time};
 
 const LOG_TARGET: &str = "conclave::server::tls";
 
@@ -54,8 +55,9 @@ pub struct LoadedTls {
     versions: &'static [&'static SupportedProtocolVersion],
     /// The names in the API certificate, in lower case.
     pub names: Vec<String>,
-    /// When the API certificate expires.
+    /// When the API certificate or a CA above it expires.
     pub expires: SystemTime,
+    pub(super) client_cas: Vec<CertificateInfo>,
     identity: ServerIdentity,
     clients: ClientTrust,
     verifier: Arc<ClientVerifier>,
@@ -93,7 +95,7 @@ impl Tls {
     pub fn reload_server_certificate(&self) -> Result<(), String> {
         let identity = ServerIdentity::read(&self.files)?;
         // Startup accepts such a certificate, because the clock may be wrong. A reload keeps the working one.
-        if !(identity.certificate.not_before..identity.certificate.not_after).contains(&SystemTime::now()) {
+        if identity.certificate.check_validity(UnixTime::now()).is_err() {
             let path = self.files.api_certificate.display();
             return Err(format!(
                 "{path}: has expired or is not valid yet; no client would trust it"
@@ -147,6 +149,24 @@ impl Tls {
                 Ok(Some(_))
             )
         })
+    }
+
+    /// When the node's own certificates stop verifying, each with its name in messages.
+    pub fn expiries(&self) -> Vec<(&'static str, ChainExpiry)> {
+        let in_use = self.current();
+        let cas = in_use.clients.cas.chunks(1);
+        // An older client CA may only remain from a rotation.
+        let client_ca = cas
+            .filter_map(|ca| ChainExpiry::of(ca, &in_use.client_cas))
+            .max_by_key(|expiry| expiry.not_after_s);
+        let mut expiries = vec![("certificate", in_use.identity.expiry.clone())];
+        expiries.extend(
+            self.certificates
+                .own_expiry()
+                .map(|expiry| ("peer certificate", expiry)),
+        );
+        expiries.extend(client_ca.map(|expiry| ("client CA", expiry)));
+        expiries
     }
 
     pub fn current(&self) -> Arc<LoadedTls> {
@@ -207,8 +227,9 @@ impl LoadedTls {
         Ok(Self {
             provider: provider(),
             versions,
-            names: identity.certificate.names.clone(),
-            expires: identity.certificate.not_after,
+            names: identity.host_names(),
+            expires: system_time(identity.expiry.not_after_s),
+            client_cas: read_all(&clients.cas),
             identity,
             clients,
             verifier,
@@ -242,7 +263,8 @@ fn provider() -> Arc<CryptoProvider> {
 #[derive(Clone)]
 struct ServerIdentity {
     certified_key: Arc<SingleCertAndKey>,
-    certificate: OwnCertificate,
+    certificate: CertificateInfo,
+    expiry: ChainExpiry,
 }
 
 impl ServerIdentity {
@@ -250,14 +272,41 @@ impl ServerIdentity {
         let chain = pem::certificates(&files.api_certificate).map_err(|error| error.to_string())?;
         let key = pem::private_key(&files.api_private_key).map_err(|error| error.to_string())?;
         let path = files.api_certificate.display();
-        let certificate = OwnCertificate::read(chain.first().map(|leaf| leaf.as_ref()).unwrap_or_default())
-            .map_err(|reason| format!("{path}: {reason}"))?;
+        let leaf = chain.first().map(|leaf| leaf.as_ref()).unwrap_or_default();
+        if let Some(flaw) = CertificateFlaw::of_version(leaf) {
+            return Err(format!("{path}: {flaw}"));
+        }
+        // The node CA usually signs this certificate too. Its file's errors are reported where it is loaded.
+        let cas = read_all(&pem::certificates(&files.node_authority).unwrap_or_default());
+        let (certificate, expiry) = CertificateInfo::from_der(leaf)
+            .filter(|certificate| certificate.alt_names.is_some())
+            .zip(ChainExpiry::of(&chain, &cas))
+            .ok_or_else(|| format!("{path}: not a certificate"))?;
+        if !certificate.is_for_servers {
+            return Err(format!(
+                "{path}: the certificate is not for servers; issue it with extendedKeyUsage serverAuth"
+            ));
+        }
         let certified_key = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| format!("{path}: {}", describe_tls_error(&error)))?;
         Ok(Self {
             certified_key: Arc::new(certified_key.into()),
             certificate,
+            expiry,
         })
+    }
+
+    fn host_names(&self) -> Vec<String> {
+        let names = self
+            .certificate
+            .alt_names
+            .iter()
+            .flatten()
+            .filter_map(|name| match name {
+                AltName::Host(host) => Some(host.to_ascii_lowercase()),
+                _ => None,
+            });
+        names.collect()
     }
 }
 
@@ -319,59 +368,6 @@ fn read_revocation_lists(files: &TlsSection, cas: &[CertificateDer<'_>]) -> Resu
     }
 }
 
-/// The names and validity period of the API certificate.
-#[derive(Clone)]
-struct OwnCertificate {
-    names: Vec<String>,
-    not_before: SystemTime,
-    not_after: SystemTime,
-}
-
-impl OwnCertificate {
-    /// Parses the certificate, and rejects one that no client would ever accept.
-    fn read(certificate: &[u8]) -> Result<Self, String> {
-        if let Some(problem) = CertificateFlaw::of_version(certificate) {
-            return Err(problem.to_string());
-        }
-        let parse_error = || "not a certificate".to_owned();
-        let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| parse_error())?;
-        let uses = certificate.extended_key_usage().map_err(|_| parse_error())?;
-        if uses.is_some_and(|uses| !uses.value.any && !uses.value.server_auth) {
-            return Err(
-                "the certificate is not for servers; issue it with extendedKeyUsage serverAuth".to_owned(),
-            );
-        }
-        let alternative_names = certificate
-            .subject_alternative_name()
-            .map_err(|_| parse_error())?;
-        let names = alternative_names
-            .iter()
-            .flat_map(|extension| &extension.value.general_names);
-        let names = names.filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-            GeneralName::IPAddress(bytes) => match bytes.len() {
-                4 => <[u8; 4]>::try_from(*bytes)
-                    .ok()
-                    .map(|bytes| std::net::IpAddr::from(bytes).to_string()),
-                16 => <[u8; 16]>::try_from(*bytes)
-                    .ok()
-                    .map(|bytes| std::net::IpAddr::from(bytes).to_string()),
-                _ => None,
-            },
-            _ => None,
-        });
-        let moment = |time: ASN1Time| {
-            SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
-        };
-        let validity = certificate.validity();
-        Ok(Self {
-            names: names.collect(),
-            not_before: moment(validity.not_before),
-            not_after: moment(validity.not_after),
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -380,7 +376,7 @@ mod tests {
         CertificateParams, CertificateRevocationListParams, CertifiedIssuer, ExtendedKeyUsagePurpose,
         KeyPair, SerialNumber, date_time_ymd,
     };
-    use std::{fs, path::PathBuf};
+    use std::{fs, path::PathBuf, time::Duration};
 
     struct Files {
         folder: tempfile::TempDir,

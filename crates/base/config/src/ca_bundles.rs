@@ -7,13 +7,12 @@
 //! detected.
 
 use super::TlsSection;
-use conclave_files::pem;
+use conclave_files::{
+    certificate::{CertificateInfo, is_signed_by},
+    pem,
+};
 use rustls_pki_types::CertificateDer;
 use std::{collections::BTreeSet, path::Path};
-use x509_parser::{
-    error::X509Error,
-    prelude::{FromDer, X509Certificate},
-};
 
 /// The CA certificates that client certificates are verified against.
 pub struct ClientCaBundle {
@@ -58,11 +57,8 @@ impl ClientCaBundle {
 /// The subject of a leaf certificate. `None` for a CA, and for a self-signed certificate, which can be its
 /// own trust anchor.
 fn leaf_subject(certificate: &[u8]) -> Option<String> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let is_issued = certificate.issuer().as_raw() != certificate.subject().as_raw();
-    let constraints = certificate.basic_constraints().ok()?;
-    let is_ca = constraints.is_none_or(|constraints| constraints.value.ca);
-    (is_issued && !is_ca).then(|| certificate.subject().to_string())
+    let certificate = CertificateInfo::from_der(certificate)?;
+    (!certificate.is_self_issued() && certificate.is_ca == Some(false)).then_some(certificate.subject)
 }
 
 /// Rejects node and client CA bundles that share a key or belong to one chain. An unreadable bundle is
@@ -71,15 +67,12 @@ pub fn check_ca_separation(tls: &TlsSection) -> Result<(), String> {
     let (Some(clients), nodes) = (&tls.client_authority, &tls.node_authority) else {
         return Ok(());
     };
-    let (Ok(client_bundle), Ok(node_bundle)) = (ClientCaBundle::read(clients), pem::certificates(nodes))
-    else {
+    let (Ok(client_bundle), Ok(node_cas)) = (ClientCaBundle::read(clients), pem::certificates(nodes)) else {
         return Ok(());
     };
-    let client_bundle = client_bundle.certificates;
-    let client_cas = parse(clients, &client_bundle)?;
-    let node_cas = parse(nodes, &node_bundle)?;
-    let shared_count = public_keys(&client_cas)
-        .intersection(&public_keys(&node_cas))
+    let client_cas = client_bundle.certificates;
+    let shared_count = public_keys(clients, &client_cas)?
+        .intersection(&public_keys(nodes, &node_cas)?)
         .count();
     if shared_count > 0 {
         return Err(format!(
@@ -92,10 +85,12 @@ pub fn check_ca_separation(tls: &TlsSection) -> Result<(), String> {
         (clients, &client_cas, nodes, &node_cas),
         (nodes, &node_cas, clients, &client_cas),
     ] {
-        if subjects
-            .iter()
-            .any(|ca| issuers.iter().any(|issuer| is_issued_by(ca, issuer)))
-        {
+        // If the names match and the signature algorithm is unknown, assume that it signed.
+        if subjects.iter().any(|ca| {
+            issuers
+                .iter()
+                .any(|issuer| is_signed_by(ca, issuer).unwrap_or(true))
+        }) {
             return Err(format!(
                 "a CA in {} issued one in {}; nodes and clients must have CAs of separate chains",
                 upper.display(),
@@ -106,32 +101,12 @@ pub fn check_ca_separation(tls: &TlsSection) -> Result<(), String> {
     Ok(())
 }
 
-fn parse<'a>(path: &Path, bundle: &'a [CertificateDer<'_>]) -> Result<Vec<X509Certificate<'a>>, String> {
-    bundle
+fn public_keys(path: &Path, bundle: &[CertificateDer<'_>]) -> Result<BTreeSet<Vec<u8>>, String> {
+    let keys = bundle
         .iter()
-        .map(|certificate| match X509Certificate::from_der(certificate) {
-            Ok((_, certificate)) => Ok(certificate),
-            Err(_) => Err(format!(
-                "{}: holds something that is not a certificate",
-                path.display()
-            )),
-        })
-        .collect()
-}
-
-/// The public keys (SubjectPublicKeyInfo, RFC 5280).
-fn public_keys<'a>(cas: &'a [X509Certificate<'_>]) -> BTreeSet<&'a [u8]> {
-    cas.iter().map(|ca| ca.public_key().raw).collect()
-}
-
-/// Whether `issuer` signed `certificate`. If the names match and the signature algorithm is unknown, this
-/// assumes that it did.
-fn is_issued_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
-    certificate.issuer().as_raw() == issuer.subject().as_raw()
-        && !matches!(
-            certificate.verify_signature(Some(issuer.public_key())),
-            Err(X509Error::SignatureVerificationError)
-        )
+        .map(|der| Some(CertificateInfo::from_der(der)?.public_key));
+    keys.collect::<Option<_>>()
+        .ok_or_else(|| format!("{}: holds something that is not a certificate", path.display()))
 }
 
 #[cfg(test)]

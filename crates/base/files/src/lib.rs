@@ -1,4 +1,4 @@
-//! Tolerant readers for PEM and text files, the [durable] file writer, and a certificate's [fingerprint].
+//! Tolerant readers for PEM files, text files and [certificates](certificate), the [durable] file writer, and a certificate's [fingerprint].
 //!
 //! Files that are read may have a byte-order mark, be in UTF-16, use any line endings, lack the final
 //! newline, or be concatenated. Each is either read like its plain form or rejected with file, line and cause.
@@ -7,7 +7,9 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+pub mod certificate;
 pub mod certificate_flaws;
+pub mod chain_expiry;
 pub mod durable;
 mod exposure;
 pub mod fingerprint;

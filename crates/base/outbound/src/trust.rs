@@ -5,7 +5,7 @@
 //! as CAs. The host name, the validity period and the extended key usage are checked in both cases.
 
 use super::PinnedCa;
-use conclave_files::{FileContentError, FileError, pem};
+use conclave_files::{FileContentError, FileError, certificate::CertificateInfo, pem};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
     client::{
@@ -20,9 +20,7 @@ use std::{
     path::Path,
     slice,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The verifier of server certificates.
 #[derive(Debug)]
@@ -249,32 +247,16 @@ fn system_certificates(cache: &OnceLock<TrustedCertificates>) -> Result<&Trusted
 
 /// The checks of a leaf that chain verification would otherwise make.
 fn check_pinned(leaf: &[u8], now: UnixTime) -> Result<(), CertificateError> {
-    let (_, certificate) = X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
-    let unix_time =
-        |time_s: i64| UnixTime::since_unix_epoch(Duration::from_secs(time_s.try_into().unwrap_or(0)));
-    let not_before = unix_time(certificate.validity().not_before.timestamp());
-    let not_after = unix_time(certificate.validity().not_after.timestamp());
-    if now < not_before {
-        return Err(CertificateError::NotValidYetContext {
-            time: now,
-            not_before,
-        });
-    }
-    if now > not_after {
-        return Err(CertificateError::ExpiredContext { time: now, not_after });
-    }
-    match certificate.extended_key_usage() {
-        Ok(Some(usage)) if !usage.value.server_auth && !usage.value.any => {
-            Err(CertificateError::InvalidPurpose)
-        }
-        Ok(_) => Ok(()),
-        Err(_) => Err(CertificateError::BadEncoding),
-    }
+    let certificate = CertificateInfo::from_der(leaf).ok_or(CertificateError::BadEncoding)?;
+    certificate.check_validity(now)?;
+    certificate
+        .is_for_servers
+        .then_some(())
+        .ok_or(CertificateError::InvalidPurpose)
 }
 
 fn is_self_issued(certificate: &[u8]) -> bool {
-    X509Certificate::from_der(certificate)
-        .is_ok_and(|(_, certificate)| certificate.subject().as_raw() == certificate.issuer().as_raw())
+    CertificateInfo::from_der(certificate).is_some_and(|certificate| certificate.is_self_issued())
 }
 
 #[cfg(test)]

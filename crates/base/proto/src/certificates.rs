@@ -1,10 +1,76 @@
 //! The certificates that the PKI and SSH secrets engines have issued: their inventory, and what operators must act on.
 
-use conclave_types::time::format_time_ms;
+use conclave_types::{shell::shell_word, time::format_time_ms};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The response of `GET engine-certificates`. Each list has at most 100 items, the earliest first.
+/// The response of `GET engine-certificates`: the evaluation that `doctor`, `status`, the alerts and the console share.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct CertificateHealth {
+    #[serde(flatten)]
+    pub status: CertificateStatus,
+    /// At most 100 of each kind.
+    pub problems: Vec<CertificateProblem>,
+    /// The earliest expiry in the responding node's own chains. Nodes of 0.4 report neither this nor problems.
+    pub tls_expiry_ms: Option<u64>,
+}
+
+/// Something that makes issuing or verifying fail, now or soon.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct CertificateProblem {
+    /// One of this type's constants.
+    pub kind: String,
+    /// Empty for [`Self::TLS`].
+    pub mount: String,
+    pub message: String,
+    /// What clears it.
+    pub advice: String,
+}
+
+impl CertificateProblem {
+    /// Explains one of the [`CertificateStatus::expiring_issuers`].
+    pub const ISSUER: &'static str = "issuer";
+    /// A role cannot issue.
+    pub const ROLE: &'static str = "role";
+    /// Certificates name a URL of this cluster that has no route.
+    pub const URL: &'static str = "url";
+    /// A CA was imported without its revocations.
+    pub const IMPORT: &'static str = "import";
+    /// One of the node's own chains expires.
+    pub const TLS: &'static str = "tls";
+
+    pub fn new(kind: &str, mount: &str, message: String, advice: &str) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            mount: mount.to_owned(),
+            message,
+            advice: advice.to_owned(),
+        }
+    }
+
+    /// The expiry of one of a node's certificates, or of the `ca` above it.
+    pub fn of_tls(certificate: &str, ca: Option<&str>, expiry_ms: u64, now_ms: u64) -> Self {
+        let (cause, advice) = match ca {
+            Some(ca) => (
+                format!(", with its CA {ca:?}"),
+                "Replace that CA first, as the manual's page on rotating keys describes.",
+            ),
+            None => (String::new(), "Renew the certificate, and reload the node."),
+        };
+        let verb = if expiry_ms < now_ms { "expired" } else { "expires" };
+        let message = format!(
+            "the node's {certificate} {verb} at {}{cause}",
+            format_time_ms(expiry_ms)
+        );
+        Self::new(Self::TLS, "", message, advice)
+    }
+}
+
+/// The state of the PKI and SSH mounts. Each list has at most 100 items, the earliest first.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CertificateStatus {
@@ -16,7 +82,7 @@ pub struct CertificateStatus {
     pub expiring_issuers: Vec<ExpiringIssuer>,
     pub stale_lists: Vec<StaleList>,
     pub missing_revocations: Vec<MissingRevocations>,
-    /// The number of certificates that expire soon and have no successor.
+    /// The number of certificates that expire soon or expired recently, and have no successor.
     pub without_successor_count: u64,
     pub without_successor: Vec<ExpiringCertificate>,
     /// The mounts whose state is unknown, because it could not be read.
@@ -33,6 +99,7 @@ pub struct ExpiringIssuer {
     pub mount: String,
     /// Its name, or otherwise its ID.
     pub issuer: String,
+    /// The earliest expiry in its chain.
     pub not_after_ms: u64,
     /// The mount that has revoked its certificate, or one in its chain.
     pub revoked_in: Option<String>,
@@ -60,7 +127,7 @@ pub struct MissingRevocations {
     pub restored_ms: u64,
 }
 
-/// A certificate that expires soon and has no successor.
+/// A certificate that expires soon or expired recently, and has no successor.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExpiringCertificate {
@@ -93,6 +160,12 @@ impl CertificateStatus {
         ];
         warnings.into_iter().flatten().collect()
     }
+}
+
+/// A command for advice. `mount` is a path from the root namespace, and the operator's context may have another.
+pub fn mount_command(engine: &str, arguments: &str, mount: &str) -> String {
+    let mount = shell_word(mount.trim_end_matches('/'));
+    format!("`conclave {engine} {arguments} --mount {mount} --namespace root`")
 }
 
 /// Names the first items of a list, which may be part of a larger `total`.
@@ -206,6 +279,8 @@ pub struct RevocationListStatus {
     pub may_be_missing: bool,
     /// The restore or recovery that may have lost entries.
     pub restore_time: Option<String>,
+    /// When its CA was imported, if neither its list nor a confirmation has followed. The list is still published.
+    pub import_time: Option<String>,
     /// This and the following fields describe the last published list.
     pub number: Option<u64>,
     pub published_time: Option<String>,

@@ -11,7 +11,7 @@ use crate::{
     directory::DirectoryOption,
     helm,
     hosts::{HostSpec, check_nodes, new_nodes},
-    issue::Issuer,
+    issue::{AUTHORITIES, CERTIFICATE_DAYS, Issuer},
     registry,
     report::{CHART, Report, kubectl},
 };
@@ -111,6 +111,13 @@ impl Change {
             Self::Apply(command) => command.run(&mut directory, format).await?,
             Self::Renew(command) => command.run(&mut directory)?,
         };
+        for (_, name) in AUTHORITIES {
+            registry::warn_if_ca_expires(
+                &directory.path.join(format!("{name}.pem")),
+                CERTIFICATE_DAYS,
+                format,
+            );
+        }
         let count = directory.cluster.nodes.len();
         if count.is_multiple_of(2) {
             report.notes.push(format!(

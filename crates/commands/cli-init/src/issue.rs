@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use std::path::Path;
 use zeroize::Zeroizing;
 
-const CERTIFICATE_DAYS: u32 = 397;
+pub(crate) const CERTIFICATE_DAYS: u32 = 397;
 /// The CAs, with the base names of their files.
 pub(crate) const AUTHORITIES: [(CaKind, &str); 2] =
     [(CaKind::Nodes, "node-ca"), (CaKind::Clients, "client-ca")];

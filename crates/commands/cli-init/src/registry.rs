@@ -1,9 +1,12 @@
 //! `issued.txt`, which has a line for each certificate that a CA directory issued. With it, a certificate can be revoked
 //! after its file is lost.
 
-use conclave_cli_io::CliError;
-use conclave_files::{durable, fingerprint::Fingerprint, pem, text};
+use conclave_cli_io::{CliError, output::Format};
+use conclave_files::{
+    certificate::system_time, chain_expiry::ChainExpiry, durable, fingerprint::Fingerprint, pem, text,
+};
 use conclave_pki::{IssuedCertificate, Validity};
+use conclave_types::time::format_time_ms;
 use jiff::Timestamp;
 use std::path::Path;
 
@@ -26,6 +29,18 @@ pub fn record(
     durable::append(&path, line.as_bytes())
         .map_err(|error| CliError::Other(format!("{}: {error}", path.display())))?;
     Ok(fingerprint)
+}
+
+/// Warns if a certificate that is issued now for `days` outlives the CA in this file by a day or more.
+pub fn warn_if_ca_expires(ca_file: &Path, days: u32, format: Format) {
+    if let Some(expiry) = ChainExpiry::of(&pem::certificates(ca_file).unwrap_or_default(), &[])
+        && system_time(expiry.not_after_s) < Validity::days(days.saturating_sub(1)).until
+    {
+        let (path, time) = (ca_file.display(), format_time_ms(expiry.time_ms()));
+        format.warn(&format!(
+            "the CA in {path} is valid only until {time}, and so are its certificates; replace the CA"
+        ));
+    }
 }
 
 /// The fingerprints of the certificates that were issued for `name`.

@@ -46,7 +46,7 @@ pub struct Inventory {
     /// Only those that expire within this time
     #[arg(long, value_name = "DURATION", value_parser = parse_ttl_s)]
     expires_within: Option<u64>,
-    /// Only those for whose names no valid certificate expires later
+    /// Only those that their requester has not renewed
     #[arg(long)]
     without_successor: bool,
     /// Stop after this many. Default: all

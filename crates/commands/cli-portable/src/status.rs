@@ -44,7 +44,7 @@ impl Status {
         let (keys, certificates, effects) = match engine_keys::newest_node(&client, &responses) {
             Some(node) => futures::join!(
                 node.engine_key_status(),
-                node.certificate_status(),
+                node.certificate_health(),
                 node.external_effects()
             ),
             None => (

@@ -143,12 +143,17 @@ impl PkiDirectory {
         self.path.join(format!("{name}.key"))
     }
 
-    fn load(&self, kind: CaKind, name: &str) -> Result<CertificateAuthority, CliError> {
-        Ok(CertificateAuthority::load(
-            kind,
-            &self.pem(name),
-            &self.key(name),
-        )?)
+    /// Loads a CA that is to sign for `days`.
+    fn load(
+        &self,
+        kind: CaKind,
+        name: &str,
+        days: u32,
+        format: Format,
+    ) -> Result<CertificateAuthority, CliError> {
+        let ca = CertificateAuthority::load(kind, &self.pem(name), &self.key(name))?;
+        registry::warn_if_ca_expires(&self.pem(name), days, format);
+        Ok(ca)
     }
 
     /// Writes a certificate and its key, and records the fingerprint so that it can be revoked even if the
@@ -328,7 +333,7 @@ impl Action {
             } => {
                 let node_name = NodeName::new(&cluster.cluster_name, &name)
                     .map_err(|error| CliError::Invalid(error.to_string()))?;
-                let ca = directory.load(CaKind::Nodes, NODE_CA)?;
+                let ca = directory.load(CaKind::Nodes, NODE_CA, days, format)?;
                 let api = format!("{name}-api");
                 let validity = Validity::days(days);
                 let node = ca.issue_node(&node_name, validity)?;
@@ -353,7 +358,7 @@ impl Action {
                 })?;
                 let validity = Validity::days(days);
                 let issued_certificate = directory
-                    .load(CaKind::Clients, CLIENT_CA)?
+                    .load(CaKind::Clients, CLIENT_CA, days, format)?
                     .issue_client(&name, validity)?;
                 directory.store(&issued_certificate, &file, &name.to_string(), validity, format)
             }
@@ -404,12 +409,8 @@ pub(crate) async fn revoke(
 
 /// Whether a certificate is from a CA that neither `tls init` nor the cluster created.
 pub(crate) fn has_other_ca(path: &Path) -> bool {
-    let chain = files::pem::certificates(path).unwrap_or_default();
-    let leaf = chain
-        .first()
-        .and_then(|der| x509_parser::parse_x509_certificate(der).ok());
-    leaf.is_some_and(|(_, leaf)| {
-        let name = leaf.issuer().to_string();
+    files::certificate::CertificateInfo::from_file(path).is_some_and(|leaf| {
+        let name = leaf.issuer;
         !(name.starts_with("CN=Conclave ") && (name.contains(" CA of ") || name.ends_with(" machines CA")))
     })
 }

@@ -1,77 +1,268 @@
-//! Describes the issuers whose expiry and revocation are monitored.
+//! Describes a mount's health: how long its chains last, which roles cannot issue, and which URLs have no route.
 
 use crate::{
-    authority::{Authority, DEFAULT_REFERENCE, Issuer, Usage},
+    authority::{
+        Authority, DEFAULT_REFERENCE, Issuer, NotAfterBehavior, UrlSettings, Usage, moves::url_has_route,
+    },
     roles::Role,
     signing::seconds_to_ms,
 };
 use conclave_api::AppState;
-use conclave_certificates::{ChainLink, IssuerSpec, SignerName, SignerSpec};
+use conclave_certificates::{IssuerSpec, LongestCertificate, MountDescription};
+use conclave_files::chain_expiry::{ChainEntry, WARNING_MS_MAX, first_to_expire};
+use conclave_proto::certificates::CertificateProblem;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
-use conclave_x509::Certificate;
-use std::sync::Arc;
+use conclave_vault::{
+    errors::{VaultError, invalid},
+    policies::expiry_clock_ms,
+    tokens::MountTtls,
+};
+use conclave_x509::{Certificate, check_can_issue, format_time};
+use std::{collections::BTreeMap, sync::Arc};
 
-/// The issuers that can issue. One that a role names does not count as replaced.
-pub(crate) async fn monitored_issuers(
+/// How many URLs of one issuer and its chain are checked.
+const CHECKED_URLS_MAX: usize = 32;
+/// An obstacle that passes within this time is not reported.
+const TRANSIENT_MS: u64 = 60_000;
+
+/// Describes all but the mount's lists.
+pub(crate) async fn describe(
     app: &AppState,
     mount: &LocatedMount,
     authority: &Authority,
-) -> Result<Vec<IssuerSpec>, OperationError> {
-    let issuers: Vec<Issuer> = authority.issuers().filter(can_issue).collect();
-    let mut references: Vec<String> = Vec::new();
-    if issuers.iter().any(is_replaced) {
-        let pick = |_: &str, role: Arc<Role>| {
-            (role.issuer_ref != DEFAULT_REFERENCE).then(|| role.issuer_ref.clone())
-        };
-        let (registry, home) = (app.operations.registry(), &mount.namespace.home);
-        let page = registry.page::<Role, _>(
-            home,
-            &mount.mount.accessor,
-            None,
-            usize::MAX,
-            pick,
-            app.deadline(),
-        );
-        references = page.await?.picked;
+) -> Result<MountDescription, OperationError> {
+    let (path, now_ms) = (mount.namespace.path_of(&mount.path), expiry_clock_ms(app));
+    let (registry, home) = (app.operations.registry(), &mount.namespace.home);
+    let pick = |name: &str, role: Arc<Role>| Some((name.to_owned(), role));
+    let page = registry.page::<Role, _>(
+        home,
+        &mount.mount.accessor,
+        None,
+        usize::MAX,
+        pick,
+        app.deadline(),
+    );
+    let mut description = MountDescription::default();
+    let mut roles_by_issuer = BTreeMap::<String, Vec<_>>::new();
+    for (name, role) in page.await?.picked {
+        let issuer = authority.find_issuer(&role.issuer_ref);
+        if let Some(reason) = obstacle(&role, issuer.as_ref(), now_ms) {
+            let message = format!("Role {name} in {path} cannot issue {reason}");
+            let advice = "Correct the role or its issuer, or delete the role if it is no longer used.";
+            description.problems.push(CertificateProblem::new(
+                CertificateProblem::ROLE,
+                &path,
+                message,
+                advice,
+            ));
+        }
+        if role.expiry_warning_ms > 0 {
+            description
+                .expiry_warnings_ms
+                .insert(name.clone(), role.expiry_warning_ms);
+        }
+        if let Some(issuer) = issuer {
+            roles_by_issuer
+                .entry(issuer.id.clone())
+                .or_default()
+                .push((name, role));
+        }
     }
-    let specs = issuers.iter().map(|issuer| IssuerSpec {
+    let issuers: Vec<Issuer> = authority.issuers().filter(can_issue).collect();
+    for issuer in issuers {
+        let roles = roles_by_issuer.remove(&issuer.id).unwrap_or_default();
+        if issuer.is_default() || !roles.is_empty() {
+            description
+                .problems
+                .extend(check_urls(app, &path, &issuer).await?);
+        }
+        let mount_ttls = MountTtls::from_config(&mount.mount.config);
+        description
+            .issuers
+            .push(issuer_spec(&issuer, &roles, mount_ttls, now_ms));
+    }
+    Ok(description)
+}
+
+/// Rejects an issuer below an expired CA, because nothing that it signs would verify.
+pub(crate) fn check_chain_expiry(app: &AppState, issuer: &Issuer) -> Result<(), VaultError> {
+    match expiring_parent(issuer) {
+        Some(parent) if seconds_to_ms(parent.not_after) < expiry_clock_ms(app) => Err(invalid(format!(
+            "issuer {} cannot issue certificates, because {:?} in its chain expired at {}; import a renewed certificate of \
+             that CA, or use another issuer",
+            issuer.label(),
+            parent.subject.to_string(),
+            format_time(parent.not_after)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The CA that makes the issuer's chain expire before the issuer does.
+fn expiring_parent(issuer: &Issuer) -> Option<&Certificate> {
+    let chain = issuer.chain();
+    if chain
+        .iter()
+        .all(|ca| ca.not_after >= issuer.certificate.not_after)
+    {
+        return None;
+    }
+    let entries: Vec<_> = chain.iter().copied().map(chain_entry).collect();
+    let index = first_to_expire(&Vec::from_iter(&entries));
+    (index > 0).then(|| chain[index])
+}
+
+fn chain_expiry_s(issuer: &Issuer) -> i64 {
+    expiring_parent(issuer).unwrap_or(&issuer.certificate).not_after
+}
+
+fn chain_entry(certificate: &Certificate) -> ChainEntry {
+    ChainEntry {
+        subject: certificate.subject.as_der().to_vec(),
+        issuer: certificate.issuer.as_der().to_vec(),
+        key_id: certificate.extensions.subject_key_id.clone(),
+        issuer_key_id: certificate.authority_key_id.clone(),
+        not_after_s: certificate.not_after,
+    }
+}
+
+fn issuer_spec(issuer: &Issuer, roles: &[(String, Arc<Role>)], mount: MountTtls, now_ms: u64) -> IssuerSpec {
+    let mut spec = IssuerSpec {
+        id: issuer.id.clone(),
         name: issuer.label().to_owned(),
         serial: issuer.certificate.serial_number.to_string(),
         not_before_ms: seconds_to_ms(issuer.certificate.not_before),
         not_after_ms: seconds_to_ms(issuer.certificate.not_after),
-        is_replaced: is_replaced(issuer)
-            && !references.contains(&issuer.id)
-            && !references.contains(&issuer.name),
-        chain: issuer.chain().into_iter().map(chain_link).collect(),
-    });
-    Ok(specs.collect())
-}
-
-/// The issuers whose certificates the mount can have revoked. Those without a key count only if one of the mount's issuers is
-/// revoked, because otherwise each mount that has a copy of a root would be searched for each of its intermediates.
-pub(crate) fn signers(authority: &Authority) -> Vec<SignerSpec> {
-    let has_revoked_issuer = authority.issuers().any(|issuer| issuer.revoked_ms.is_some());
-    let issuers = authority
-        .issuers()
-        .filter(|issuer| has_revoked_issuer || issuer.key().is_some());
-    let specs = issuers.map(|issuer| SignerSpec {
-        name: SignerName {
-            subject: issuer.certificate.subject.as_der().to_vec(),
-            key_id: issuer.certificate.extensions.subject_key_id.clone(),
-        },
-        list: issuer.list_name(),
-    });
-    specs.collect()
-}
-
-fn chain_link(certificate: &Certificate) -> ChainLink {
-    ChainLink {
-        serial: certificate.serial_number.to_string(),
-        signer: SignerName {
-            subject: certificate.issuer.as_der().to_vec(),
-            key_id: certificate.authority_key_id.clone(),
-        },
+        chain_expiry_ms: seconds_to_ms(chain_expiry_s(issuer)),
+        expiring_parent: expiring_parent(issuer).map(|parent| parent.subject.to_string()),
+        longest_certificate: None,
+        is_replaced: roles.is_empty() && is_replaced(issuer),
+    };
+    // Truncation fits certificates into the issuer's own validity, but not into a parent's.
+    if issuer.not_after_behavior != NotAfterBehavior::Truncate || spec.expiring_parent.is_some() {
+        let ttls = roles
+            .iter()
+            .filter_map(|(name, role)| Some((longest_ttl_ms(role, &spec, mount, now_ms)?, name)));
+        spec.longest_certificate = ttls.max().map(|(ttl_ms, name)| LongestCertificate {
+            role: name.clone(),
+            ttl_ms,
+        });
     }
+    spec
+}
+
+/// `None` if the role's certificates never outlive the chain.
+fn longest_ttl_ms(role: &Role, issuer: &IssuerSpec, mount: MountTtls, now_ms: u64) -> Option<u64> {
+    let if_set = |ttl_ms: u64| (ttl_ms >= 1_000).then_some(ttl_ms);
+    if let Some(fixed_ms) = role.fixed_not_after.map(seconds_to_ms) {
+        let ttl_ms = fixed_ms
+            .saturating_sub(now_ms)
+            .min(if_set(role.max_ttl_ms).unwrap_or(u64::MAX));
+        return (fixed_ms > issuer.chain_expiry_ms).then_some(ttl_ms);
+    }
+    let [default_ms, max_ms] = [mount.default, mount.max].map(|ttl| ttl.as_secs().saturating_mul(1_000));
+    // Such a maximum was raised for the CA's own certificate, as in Vault's guides, and says nothing about leaves.
+    let inherited_ms = if max_ms > issuer.not_after_ms.saturating_sub(issuer.not_before_ms) / 2 {
+        if_set(role.ttl_ms).unwrap_or(default_ms).min(max_ms)
+    } else {
+        max_ms
+    };
+    Some(if_set(role.max_ttl_ms).unwrap_or(inherited_ms))
+}
+
+/// Why or when a role cannot issue, apart from the expiry and revocation of its chain.
+fn obstacle(role: &Role, issuer: Option<&Issuer>, now_ms: u64) -> Option<String> {
+    let Some(issuer) = issuer else {
+        return Some(format!("because the mount has no issuer {:?}", role.issuer_ref));
+    };
+    let label = issuer.label();
+    if !can_issue(issuer) {
+        return Some(format!(
+            "because issuer {label} is revoked, retired or without a key"
+        ));
+    }
+    if issuer.urls().is_err() {
+        return Some(format!("because the URLs of issuer {label} need config/cluster"));
+    }
+    if let Err(error) = check_can_issue(&issuer.chain()) {
+        return Some(format!("with issuer {label}: {error}"));
+    }
+    if seconds_to_ms(issuer.certificate.not_before).saturating_add(role.backdating_ms())
+        > now_ms + TRANSIENT_MS
+    {
+        return Some(format!(
+            "yet, because its certificates would start before issuer {label}"
+        ));
+    }
+    let time_s = role.fixed_not_after?;
+    (seconds_to_ms(time_s) < now_ms + WARNING_MS_MAX)
+        .then(|| format!("after {}, its not_after", format_time(time_s)))
+}
+
+/// Looks up the routes of the URLs in new certificates and in their chain. It connects to nothing, so other origins than the
+/// cluster's and those in `config/cluster` are unknown.
+async fn check_urls(
+    app: &AppState,
+    mount: &str,
+    issuer: &Issuer,
+) -> Result<Option<CertificateProblem>, OperationError> {
+    let public_address = app.operator.public_address().await?.unwrap_or_default();
+    let cluster = &issuer.authority.cluster;
+    let own_origins = [
+        &app.api_address,
+        &public_address,
+        &cluster.path,
+        &cluster.aia_path,
+    ]
+    .map(|url| origin(url));
+    let advice =
+        "Correct config/urls and config/cluster, or the issuer's own URLs, and reissue the certificates.";
+    let mut sources = vec![(issuer.urls().unwrap_or_default(), &issuer.certificate, advice)];
+    let chain = issuer.chain();
+    for certificate in &chain {
+        let entry = chain_entry(certificate);
+        if !entry.is_root()
+            && let Some(parent) = chain
+                .iter()
+                .find(|parent| entry.is_child_of(&chain_entry(parent)))
+        {
+            let advice = "It is in a CA's certificate. Restore the mount that served it, or correct the parent's URLs and renew that CA.";
+            sources.push((certificate.extensions.urls.clone(), *parent, advice));
+        }
+    }
+    let mut own_urls = Vec::new();
+    for (urls, ca, advice) in sources {
+        let settings = UrlSettings {
+            urls,
+            is_templated: false,
+        };
+        let urls = settings.lists().into_iter().flat_map(|(_, urls)| urls);
+        own_urls.extend(
+            urls.filter(|url| own_origins.contains(&origin(url)))
+                .map(|url| (url.clone(), ca, advice)),
+        );
+    }
+    own_urls.truncate(CHECKED_URLS_MAX);
+    for (url, ca, advice) in own_urls {
+        if url_has_route(app, &url, ca).await? == Some(false) {
+            let label = issuer.label();
+            let message = format!(
+                "Certificates of {label} in {mount} need the URL {url:?}, which does not serve their CA"
+            );
+            return Ok(Some(CertificateProblem::new(
+                CertificateProblem::URL,
+                mount,
+                message,
+                advice,
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// The scheme, host and port.
+fn origin(url: &str) -> String {
+    url.split('/').take(3).collect::<String>().to_ascii_lowercase()
 }
 
 fn can_issue(issuer: &Issuer) -> bool {
@@ -84,6 +275,7 @@ fn is_replaced(issuer: &Issuer) -> bool {
     let default_issuer = issuer.authority.find_issuer(DEFAULT_REFERENCE);
     default_issuer.filter(can_issue).is_some_and(|default_issuer| {
         let (old, new) = (&issuer.certificate, &default_issuer.certificate);
-        new.not_after > old.not_after && new.subject.common_name() == old.subject.common_name()
+        (chain_expiry_s(&default_issuer), new.not_after) > (chain_expiry_s(issuer), old.not_after)
+            && new.subject.common_name() == old.subject.common_name()
     })
 }

@@ -12,7 +12,7 @@
 //! | `scope` | the node, caller and mount of a request or a job |
 //! | `fields`, `formats` | the request fields and the response formats that several routes have |
 //! | `access` | the requests that use a key, for the `access` report |
-//! | `expiry` | the issuers whose expiry is monitored |
+//! | `expiry` | the health of chains, roles and URLs |
 //! | `chain_source` | the issuers, for the check of chains |
 //! | `errors` | conversion of errors, and the retry after a concurrent change |
 //!

@@ -11,6 +11,7 @@ use conclave_certificates::{
     NewCertificate,
 };
 use conclave_cluster::command::Precondition;
+pub(crate) use conclave_files::certificate::seconds_to_ms;
 use conclave_key_algorithms::{KeyError, KeyMaterial, SlowPool};
 use conclave_service::keys::Key;
 use conclave_vault::errors::{VaultError, invalid};
@@ -174,11 +175,6 @@ pub(crate) fn summary(
         not_before_ms: seconds_to_ms(fields.not_before),
         not_after_ms: seconds_to_ms(fields.not_after),
     }
-}
-
-/// Converts a time in a certificate to the cluster's unit. A time before 1970 becomes 0.
-pub(crate) fn seconds_to_ms(seconds: i64) -> u64 {
-    u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000)
 }
 
 pub(crate) fn ms_to_seconds(time_ms: u64) -> i64 {

@@ -1,6 +1,7 @@
 //! Verifies client certificates against the roles of the cert auth method. A certificate that only a role
 //! trusts names no principal, and can be used only to log in.
 
+use conclave_files::certificate::CertificateInfo;
 use conclave_raft::transport::certificates::Fingerprint;
 use rustls::{
     CertificateError, Error, RootCertStore,
@@ -9,10 +10,6 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::{collections::BTreeSet, sync::Arc};
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
-use x509_parser::{
-    prelude::{FromDer, X509Certificate},
-    time::ASN1Time,
-};
 
 /// The handshake's view of all roles. Each login is checked again, against its own role.
 pub trait CertRoleLookup: Send + Sync {
@@ -125,34 +122,18 @@ impl ExtendedKeyUsageValidator for ClientOrAnyUsage {
 
 /// Whether a certificate is a CA's. Any other certificate must not become a trust anchor.
 pub fn is_ca(certificate: &[u8]) -> bool {
-    let parse_result = X509Certificate::from_der(certificate);
-    parse_result.is_ok_and(|(_, certificate)| {
-        let constraints = certificate.basic_constraints();
-        constraints.is_ok_and(|constraints| constraints.is_some_and(|constraints| constraints.value.ca))
-    })
+    CertificateInfo::from_der(certificate).is_some_and(|certificate| certificate.is_ca == Some(true))
 }
 
 /// Checks what every presented certificate must satisfy: it is within its validity period and allows client
 /// authentication.
 pub fn check_validity_and_usage(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
-    let encoding_error = |_| CertificateError::BadEncoding;
-    let (_, certificate) =
-        X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    let (validity, now) = (
-        certificate.validity(),
-        ASN1Time::from_timestamp(now_s).map_err(encoding_error)?,
-    );
-    if now < validity.not_before {
-        return Err(CertificateError::NotValidYet);
-    }
-    if now > validity.not_after {
-        return Err(CertificateError::Expired);
-    }
-    let uses = certificate.extended_key_usage().map_err(encoding_error)?;
-    match uses {
-        Some(uses) if !(uses.value.client_auth || uses.value.any) => Err(CertificateError::InvalidPurpose),
-        _ => Ok(()),
+    let certificate = CertificateInfo::from_der(certificate).ok_or(CertificateError::BadEncoding)?;
+    match certificate.check_validity(now) {
+        Err(CertificateError::NotValidYetContext { .. }) => Err(CertificateError::NotValidYet),
+        Err(_) => Err(CertificateError::Expired),
+        Ok(()) if certificate.is_for_clients => Ok(()),
+        Ok(()) => Err(CertificateError::InvalidPurpose),
     }
 }
 

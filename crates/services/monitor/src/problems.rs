@@ -79,7 +79,12 @@ const COUNTER_RULES: [CounterRule; 8] = [
 ];
 
 /// The gauges about issued certificates that are 0 while all is well, each with its alert and what it counts.
-const CERTIFICATE_RULES: [(&str, Alert, &str); 4] = [
+const CERTIFICATE_RULES: [(&str, Alert, &str); 5] = [
+    (
+        "conclave_certificate_problems",
+        ("ConclaveCertificateProblems", WARNING),
+        "Problems with roles, URLs, imported CAs or TLS",
+    ),
     (
         "conclave_issuers_expiring",
         ("ConclaveIssuerExpiring", WARNING),

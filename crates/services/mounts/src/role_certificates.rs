@@ -9,6 +9,7 @@
 
 use super::{Mounts, drafts::invalid};
 use conclave_catalog::registry::{Draft, Record, RegistryError};
+use conclave_files::certificate::CertificateInfo;
 use conclave_identity::{CertRoleLookup, RoleTrustStore};
 use conclave_operations::operations::{Caller, OperationError};
 use conclave_raft::{codec, transport::certificates::Fingerprint};
@@ -20,7 +21,6 @@ use std::{
     time::Duration,
 };
 use tokio::{runtime::Handle, task::block_in_place, time::Instant};
-use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroizing;
 
 /// The certificates with one subject that a mount's roles trust. Stored as `ACCESSOR/SUBJECT` next to the
@@ -183,17 +183,16 @@ fn ignore_corrupt<R>(lookup: Result<Option<R>, RegistryError>) -> Result<Option<
 
 /// The index key of a certificate's subject.
 fn subject_of(certificate: &[u8]) -> String {
-    let x509 = X509Certificate::from_der(certificate);
-    x509.map_or_else(|_| String::new(), |(_, x509)| index_key(x509.subject().as_raw()))
+    CertificateInfo::from_der(certificate)
+        .map_or_else(String::new, |info| index_key(&info.chain_entry.subject))
 }
 
 /// The index keys of all certificates that could match this chain: the client's own subject, and every
 /// issuer.
 fn subjects_for(chain: &[CertificateDer<'_>]) -> BTreeSet<String> {
-    let issuers = chain.iter().filter_map(|der| {
-        let (_, x509) = X509Certificate::from_der(der).ok()?;
-        Some(index_key(x509.issuer().as_raw()))
-    });
+    let issuers = chain
+        .iter()
+        .filter_map(|der| Some(index_key(&CertificateInfo::from_der(der)?.chain_entry.issuer)));
     let leaf_subject = chain.first().map(|leaf| subject_of(leaf));
     issuers.chain(leaf_subject).collect()
 }

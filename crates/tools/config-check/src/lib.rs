@@ -14,7 +14,11 @@ use conclave_config::{
     ClientCaBundle, Config, ConfigError, FILE_LIMIT_BYTES, Override, RootToken, check_ca_separation,
     collect_parse_errors, line_at, load, suggested_variable,
 };
-use conclave_files::{Exposure, pem, text};
+use conclave_files::{
+    Exposure,
+    certificate::{CertificateInfo, system_time},
+    pem, text,
+};
 use conclave_identity::CrudSettings;
 use conclave_pki::is_valid_node_name;
 use conclave_process::telemetry;
@@ -32,7 +36,6 @@ use std::{
     sync::Arc,
 };
 use toml::de::{DeTable, DeValue};
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize)]
@@ -852,9 +855,11 @@ fn line_of(text: &str, key: &str) -> Option<usize> {
 
 /// Whether a certificate is within its validity period. `None` if it cannot be read.
 fn is_valid_now(path: &Path) -> Option<bool> {
-    let chain = pem::certificates(path).ok()?;
-    let (_, leaf) = X509Certificate::from_der(chain.first()?).ok()?;
-    Some(leaf.validity().is_valid())
+    let leaf = CertificateInfo::from_file(path)?;
+    Some(
+        (system_time(leaf.not_before_s)..=system_time(leaf.not_after_s))
+            .contains(&std::time::SystemTime::now()),
+    )
 }
 
 fn is_host_and_port(address: &str) -> bool {

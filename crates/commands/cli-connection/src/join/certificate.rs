@@ -3,13 +3,15 @@
 use super::HOW_TO_JOIN;
 use crate::CliError;
 use conclave_client::ClientError;
-use conclave_files::fingerprint::Fingerprint;
+use conclave_files::{
+    certificate::{CertificateInfo, system_time},
+    fingerprint::Fingerprint,
+};
 use conclave_pki::CertificateSubject;
 use conclave_types::grants::PrincipalKind;
 use conclave_types::time::format_time_ms;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A device certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,9 +39,8 @@ impl Certificate {
                 "the certificate of {principal} is not a device certificate"
             ));
         }
-        let (_, certificate) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
-        let begins_s = u64::try_from(certificate.validity().not_before.timestamp()).unwrap_or(0);
-        let not_before = SystemTime::UNIX_EPOCH + Duration::from_secs(begins_s);
+        let certificate = CertificateInfo::from_der(&der).ok_or("the certificate cannot be parsed")?;
+        let not_before = system_time(certificate.not_before_s);
         Ok(Self {
             device: principal.name().to_owned(),
             ends: subject.not_after,
@@ -85,6 +86,7 @@ pub(super) fn format_time(time: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn renewal_is_due_after_two_thirds_with_jitter() {

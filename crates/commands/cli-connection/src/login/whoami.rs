@@ -7,7 +7,7 @@ use crate::{
 };
 use clap::Args;
 use conclave_client::views::{CallerDescription, GrantRule, TokenDescription};
-use conclave_files::pem;
+use conclave_files::certificate::{CertificateInfo, seconds_to_ms};
 use conclave_types::time::format_time_ms;
 use serde::Serialize;
 
@@ -123,10 +123,7 @@ fn describe_rule(rule: &GrantRule) -> String {
 
 fn certificate_expiry_ms(connection: &ResolvedConnection) -> Option<u64> {
     let (path, _) = connection.settings.identity.as_ref()?;
-    let chain = pem::certificates(path).ok()?;
-    let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
-    let time_s = u64::try_from(leaf.validity().not_after.timestamp()).ok()?;
-    time_s.checked_mul(1_000)
+    Some(seconds_to_ms(CertificateInfo::from_file(path)?.not_after_s))
 }
 
 /// A token's own policies and those of its identity, in order.

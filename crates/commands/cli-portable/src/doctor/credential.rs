@@ -1,13 +1,12 @@
 //! Checks the caller's credential at each node, because each has its own grants and trusted CAs.
 
 use super::{
-    certificate_expiry,
     probe::Probe,
     report::{Check, Finding, Report},
 };
 use crate::connection::{CredentialSource, ResolvedConnection, now_ms};
 use conclave_client::{Client, ClientError, views::CallerDescription};
-use conclave_files::pem;
+use conclave_files::{chain_expiry::ChainExpiry, pem};
 use conclave_types::time::format_time_ms;
 use futures::future::join_all;
 
@@ -122,8 +121,8 @@ fn accepted(connection: &ResolvedConnection, caller: &CallerDescription) -> Find
             .expires_ms
             .map(|time_ms| (time_ms, time_ms.saturating_sub(now_ms()) < TOKEN_WARNING_MS)),
         None => connection.settings.identity.as_ref().and_then(|(path, _)| {
-            let chain = pem::certificates(path).ok()?;
-            certificate_expiry(chain.first()?)
+            let expiry = ChainExpiry::of(&pem::certificates(path).ok()?, &[])?;
+            Some((expiry.time_ms(), expiry.is_soon(now_ms())))
         }),
     };
     let until = expiry.map(|(time_ms, _)| format!(", valid until {}", format_time_ms(time_ms)));

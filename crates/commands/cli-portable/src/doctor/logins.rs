@@ -14,6 +14,7 @@ use crate::{
 };
 use conclave_cli_connection::vault::{NamespaceArgs, VaultRequest, VaultSession};
 use conclave_client::{Client, ClientError, KeyedClient, views::MountDescription};
+use conclave_proto::cluster_settings::CLUSTER_SETTINGS;
 use conclave_proto::kinds::AuthKind;
 use conclave_types::{plural::counted, shell::shell_word};
 use futures::{StreamExt, stream};
@@ -23,8 +24,6 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 /// The most auth methods, and the most namespaces, that are examined.
 const ITEMS_MAX: usize = 200;
-/// The state machine version from which an auth method can have `group_max_age`.
-const GROUP_AGE_VERSION: u32 = 15;
 const CONCURRENT_CHECKS: usize = 8;
 /// A rotation may wait this long for the next round of its job, or for an election.
 const ROTATION_GRACE_MS: i64 = 10 * 60 * 1_000;
@@ -43,7 +42,7 @@ pub(super) async fn check(
     let can_limit_groups = facts
         .nodes
         .iter()
-        .any(|node| node.status.rules_version >= GROUP_AGE_VERSION);
+        .any(|node| node.status.rules_version >= CLUSTER_SETTINGS);
     let provider_namespaces: BTreeSet<String> = mounts
         .iter()
         .filter(|mount| can_limit_groups && has_provider_users(&mount.kind))

@@ -167,21 +167,3 @@ impl Doctor {
         Ok(facts)
     }
 }
-
-/// When the certificate expires, in milliseconds since the Unix epoch, and whether that is soon: within 30 days, and in the last
-/// quarter of its lifetime. Short-lived certificates are renewed automatically before then.
-fn certificate_expiry(der: &[u8]) -> Option<(u64, bool)> {
-    const WARNING_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
-    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
-    let validity = certificate.validity();
-    let [from_ms, until_ms] = [validity.not_before, validity.not_after].map(|time| {
-        u64::try_from(time.timestamp())
-            .unwrap_or_default()
-            .saturating_mul(1_000)
-    });
-    let remaining_ms = until_ms.saturating_sub(crate::connection::now_ms());
-    Some((
-        until_ms,
-        remaining_ms < WARNING_MS.min(until_ms.saturating_sub(from_ms) / 4),
-    ))
-}

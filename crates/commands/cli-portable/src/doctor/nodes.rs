@@ -4,7 +4,8 @@ use super::{
     probe::{Observation, Probe},
     report::{Check, Finding, Report},
 };
-use conclave_proto::messages::HealthState;
+use crate::connection::now_ms;
+use conclave_proto::{certificates::CertificateProblem, messages::HealthState};
 use conclave_types::{plural::counted, time::format_time_ms};
 
 /// The default of `cluster.clock_skew_bound_ms`.
@@ -42,10 +43,12 @@ pub(super) fn check(probes: &[Probe], report: &mut Report) {
     if observations.is_empty() {
         return;
     }
-    let expiries = observations.iter().filter_map(|node| node.certificate_expiry);
+    let expiries = observations
+        .iter()
+        .filter_map(|node| Some(node.certificate_expiry.as_ref()?.time_ms()));
     let until = expiries
         .min()
-        .map(|(time_ms, _)| format!(" until {}", format_time_ms(time_ms)));
+        .map(|time_ms| format!(" until {}", format_time_ms(time_ms)));
     report.conclude(Finding::ok(
         Check::Tls,
         format!("the certificates are valid{}", until.unwrap_or_default()),
@@ -80,13 +83,12 @@ pub(super) fn conclude_quorum(probes: &[Probe], report: &mut Report) {
 
 fn problems(node: &Observation) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if let Some((time_ms, true)) = node.certificate_expiry {
-        let message = format!("the node's certificate expires at {}", format_time_ms(time_ms));
-        findings.push(Finding::warn(
-            Check::Tls,
-            message,
-            "Renew the certificate, and reload the node.",
-        ));
+    if let Some(expiry) = &node.certificate_expiry
+        && expiry.is_soon(now_ms())
+    {
+        let problem =
+            CertificateProblem::of_tls("certificate", expiry.ca.as_deref(), expiry.time_ms(), now_ms());
+        findings.push(Finding::warn(Check::Tls, problem.message, &problem.advice));
     }
     if let Some(offset_ms) = node
         .clock_offset_ms

@@ -1,15 +1,16 @@
 //! Probes one node step by step, so that a failure names its step. The requests carry no credential and are not audited.
 
-use super::{
-    certificate_expiry,
-    report::{Check, Finding},
-};
+use super::report::{Check, Finding};
 use crate::{
     CliError,
     connection::{ClusterSettings, now_ms},
     seal::UnsealProgress,
 };
-use conclave_client::connector::{CaDownloadError, Connector};
+use conclave_client::connector::{CaDownloadError, Connector, Trust};
+use conclave_files::{
+    chain_expiry::{ChainExpiry, read_all},
+    pem,
+};
 use conclave_outbound as outbound;
 use conclave_proto::messages::{Health, HealthState};
 use reqwest::{Response, StatusCode, Url, tls::TlsInfo};
@@ -23,6 +24,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 pub(super) struct Prober {
     pub connector: Connector,
     http: reqwest::Client,
+    trust: Trust,
     timeout: Duration,
 }
 
@@ -35,8 +37,8 @@ pub(super) struct Probe {
 /// What a node tells any caller.
 pub(super) struct Observation {
     pub state: HealthState,
-    /// When its certificate expires, and whether that is soon.
-    pub certificate_expiry: Option<(u64, bool)>,
+    /// When its certificate, or the trusted CA that signed it, expires.
+    pub certificate_expiry: Option<ChainExpiry>,
     /// How far its clock is at least ahead of this host's. Negative if it is behind.
     pub clock_offset_ms: Option<i64>,
     pub seal: Option<UnsealProgress>,
@@ -60,6 +62,7 @@ impl Prober {
         Ok(Self {
             connector,
             http: http.map_err(|error| CliError::Other(outbound::describe(error)))?,
+            trust: settings.trust.clone(),
             timeout: settings.timeout,
         })
     }
@@ -103,13 +106,13 @@ impl Prober {
         let response = self.get(address, "/conclave/v1/health").await?;
         let tls = response.extensions().get::<TlsInfo>();
         let certificate_expiry = match tls.and_then(TlsInfo::peer_certificate) {
-            Some(certificate) => certificate_expiry(certificate),
+            Some(certificate) => self.chain_expiry(certificate),
             None => {
                 let certificate = timeout(self.timeout, self.connector.server_certificate(address)).await;
                 certificate
                     .ok()
                     .flatten()
-                    .and_then(|certificate| certificate_expiry(&certificate))
+                    .and_then(|certificate| self.chain_expiry(&certificate))
             }
         };
         let status = response.status();
@@ -135,6 +138,16 @@ impl Prober {
             seal: parse(response).await,
             clock_offset_ms: self.clock_offset_ms(address).await,
         })
+    }
+
+    /// rustls accepts a trusted CA that has expired, but most other clients do not.
+    fn chain_expiry(&self, certificate: &[u8]) -> Option<ChainExpiry> {
+        let cas = match &self.trust {
+            Trust::System => Vec::new(),
+            Trust::File(path) => pem::certificates(path).unwrap_or_default(),
+            Trust::Fingerprint(ca) => Vec::from_iter(ca.certificate().cloned()),
+        };
+        ChainExpiry::of(&[certificate.into()], &read_all(&cas))
     }
 
     async fn clock_offset_ms(&self, address: &Url) -> Option<i64> {

@@ -187,6 +187,12 @@ impl Report {
             .retain(|finding| finding.address.as_deref() != Some(address) || finding.message != message);
     }
 
+    /// Removes the finding that a check has passed.
+    pub(super) fn withdraw_summary(&mut self, check: Check) {
+        self.0
+            .retain(|finding| finding.check != check || finding.outcome != Outcome::Passed);
+    }
+
     /// Adds the summary of a check, unless the check already has a finding.
     pub(super) fn conclude(&mut self, summary: Finding) {
         if !self.0.iter().any(|finding| finding.check == summary.check) {

@@ -4,10 +4,9 @@ use super::{CONFIG_FILE, account::Account, at, leaf_certificate, read_if_exists,
 use crate::CliError;
 use conclave_cli_init::{Bundle, BundleFile, BundleKind};
 use conclave_config::Config;
-use conclave_files::pem;
+use conclave_files::{certificate::CertificateInfo, chain_expiry::read_all, pem};
 use conclave_raft::storage::{engine::LogDisk, identity_store::IdentityStore, segments::SegmentDisk};
 use std::path::Path;
-use x509_parser::parse_x509_certificate;
 
 const NODE_CA: &str = "keys/node-ca.pem";
 const NODE_CERTIFICATE: &str = "keys/node.pem";
@@ -212,13 +211,10 @@ pub(super) fn rejection(reason: String) -> CliError {
 
 /// Whether a certificate names one of the CAs in a PEM file as its issuer. The signature is not checked.
 pub(super) fn is_issued_by(certificate: &[u8], authorities: &Path) -> bool {
-    let Ok((_, certificate)) = parse_x509_certificate(certificate) else {
-        return false;
-    };
-    let authorities = pem::certificates(authorities).unwrap_or_default();
-    authorities.iter().any(|authority| {
-        parse_x509_certificate(authority)
-            .is_ok_and(|(_, authority)| authority.subject().as_raw() == certificate.issuer().as_raw())
+    let cas = read_all(&pem::certificates(authorities).unwrap_or_default());
+    CertificateInfo::from_der(certificate).is_some_and(|leaf| {
+        cas.iter()
+            .any(|ca| ca.chain_entry.subject == leaf.chain_entry.issuer)
     })
 }
 
@@ -247,14 +243,10 @@ fn check_cluster(bundle: &Bundle, directory: &Path) -> Result<bool, CliError> {
 
 /// Whether the host has a later bundle, or a later certificate that was issued by hand.
 fn is_outdated(bundle: &Bundle, directory: &Path, record: &InstallRecord) -> bool {
-    let issued_s = |certificate: &[u8]| {
-        let (_, certificate) = parse_x509_certificate(certificate).ok()?;
-        Some(certificate.validity().not_before.timestamp())
-    };
-    let bundled_s = bundle.file(NODE_CERTIFICATE).and_then(|text| {
-        let certificates = pem::parse_certificates(str::from_utf8(text).ok()?).ok()?;
-        issued_s(certificates.first()?)
-    });
-    let installed_s = leaf_certificate(&directory.join(NODE_CERTIFICATE)).and_then(|der| issued_s(&der));
+    let bundled_s = bundle
+        .file(NODE_CERTIFICATE)
+        .and_then(|text| Some(CertificateInfo::from_pem(str::from_utf8(text).ok()?)?.not_before_s));
+    let installed_s =
+        CertificateInfo::from_file(&directory.join(NODE_CERTIFICATE)).map(|leaf| leaf.not_before_s);
     bundle.created_ms < record.bundle_created_ms || bundled_s < installed_s
 }
