@@ -12,8 +12,6 @@ use conclave_proto::certificates::RevocationListStatus;
 use conclave_service::operations::{Caller, OperationError};
 use futures::{FutureExt, future::BoxFuture};
 
-/// Later numbers must have room above an imported one.
-const IMPORTED_NUMBER_MAX: u64 = 1 << 62;
 /// The number of lists that one command confirms.
 const LISTS_PER_COMMAND: usize = 128;
 
@@ -27,6 +25,13 @@ pub struct ListSpec {
     pub created_ms: u64,
     /// Whether it expires and must be renewed, like an enabled CRL.
     pub renews: bool,
+    /// When its CA was imported, if the revocations from before that are unknown. The list is published nevertheless.
+    pub unconfirmed_import_ms: Option<u64>,
+}
+
+impl ListSpec {
+    /// Later numbers must have room above an imported one.
+    pub const IMPORTED_NUMBER_MAX: u64 = 1 << 62;
 }
 
 /// What is known about a serial number.
@@ -56,15 +61,22 @@ impl Snapshot {
         })
     }
 
+    /// Whether a list must not be published, because a restore or recovery may have lost revocations.
+    pub fn is_withheld(&self, list: &ListSpec) -> Result<bool> {
+        Ok(!self.unconfirmed_restores(list)?.is_empty())
+    }
+
     pub fn revocation_status(&self, lists: &[ListSpec]) -> Result<RevocationStatus> {
         let mut status = RevocationStatus::default();
         for list in lists {
             let restored_us = self.unconfirmed_restores(list)?.first().copied();
             let info = self.list_info(&list.name)?;
-            status.may_be_missing |= restored_us.is_some();
+            let may_be_missing = restored_us.is_some() || list.unconfirmed_import_ms.is_some();
+            status.may_be_missing |= may_be_missing;
             status.lists.push(RevocationListStatus {
                 issuer: list.issuer.clone(),
-                may_be_missing: restored_us.is_some(),
+                may_be_missing,
+                import_time: list.unconfirmed_import_ms.map(rfc3339),
                 restore_time: restored_us.map(|time_us| rfc3339(time_us / 1000)),
                 number: info.map(|info| info.number),
                 published_time: info.map(|info| rfc3339(info.published_ms)),
@@ -127,8 +139,8 @@ impl CertificateStore {
     ) -> BoxFuture<'a, Result<ListImport>> {
         async move {
             let (number, entries) = (number.unwrap_or(0), revocations.len() as u64);
-            if number > IMPORTED_NUMBER_MAX {
-                let message = format!("the list's number can be at most {IMPORTED_NUMBER_MAX}");
+            if number > ListSpec::IMPORTED_NUMBER_MAX {
+                let message = format!("the list's number can be at most {}", ListSpec::IMPORTED_NUMBER_MAX);
                 return Err(OperationError::Invalid(message));
             }
             let added = self.revoke_all(caller, revocations).await?;

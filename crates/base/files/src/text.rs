@@ -20,6 +20,18 @@ pub fn read(path: &Path, limit_bytes: u64) -> Result<String, FileError> {
 /// # Errors
 /// The error names the line with the invalid encoding.
 pub fn decode(bytes: &[u8]) -> Result<String, FileContentError> {
+    if is_pkcs12(bytes) {
+        return Err(FileContentError::of_all(
+            "is PKCS #12, not text; import a CA with `conclave pki issuer import`, or convert it to PEM: openssl pkcs12 \
+             -nodes -in FILE -out NEW",
+        ));
+    }
+    if sequence_content(bytes).is_some() {
+        return Err(FileContentError::of_all(
+            "is DER, not text; convert it to PEM: openssl req -inform der -in FILE -out NEW (req for a CSR, x509 for a \
+             certificate, crl for a CRL, pkey for a key)",
+        ));
+    }
     let bytes = to_utf_8(bytes)?;
     let text = std::str::from_utf8(&bytes).map_err(|error| {
         FileContentError::at(
@@ -28,6 +40,19 @@ pub fn decode(bytes: &[u8]) -> Result<String, FileContentError> {
         )
     })?;
     Ok(text.to_owned())
+}
+
+/// Whether the bytes start like a PKCS #12 file: with a sequence whose first member is the version, 3.
+pub fn is_pkcs12(bytes: &[u8]) -> bool {
+    sequence_content(bytes).is_some_and(|content| content.starts_with(&[2, 1, 3]))
+}
+
+/// What follows the header of an ASN.1 sequence with a long or indefinite length. No UTF-8 starts like that.
+fn sequence_content(bytes: &[u8]) -> Option<&[u8]> {
+    match bytes {
+        [0x30, length @ 0x80..=0x84, rest @ ..] => rest.get(usize::from(length - 0x80)..),
+        _ => None,
+    }
 }
 
 /// Strips a byte-order mark and converts UTF-16 to UTF-8. Other input is returned without validation.

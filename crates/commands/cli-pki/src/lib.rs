@@ -10,27 +10,37 @@
 //! | `issue` | `issue` and `sign` |
 //! | `inventory` | `inventory` and `show` |
 //! | `published` | `issuer`, `chain` and `crl`, which need no token |
-//! | `revocation` | `revoke` and `revocation` |
+//! | `offline` | `request-issuer` and `install-issuer` |
+//! | `import`, `ca_files` | `issuer import`, and the files that it reads |
+//! | `revoke` | `revoke` |
+//! | `revocation`, `settle` | `revocation` |
 //!
 //! May depend on `conclave-cli-admin`, `conclave-cli-tasks` and the crates below them; never on a server crate.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod ca_files;
 mod certificate;
 mod files;
+mod import;
 mod inventory;
 mod issue;
 mod mount;
+mod offline;
 mod published;
 mod revocation;
+mod revoke;
+mod settle;
 mod setup;
 
 pub use certificate::encode_pem;
 pub use conclave_cli_admin::engine::Mount;
 pub use files::{protect_private_key, read_start};
+pub use import::enable_mount;
 pub use inventory::Inventory;
 pub use mount::{Engine, ISSUER, MountArgs, ROLE};
-pub use revocation::{Revocations, RevokedCertificate, revoke, send_revocation};
+pub use revocation::{Revocations, read_krl, send_revocation};
+pub use revoke::{Revoke, RevokedCertificate};
 pub use setup::parse_list_item;
 
 use clap::Subcommand;
@@ -42,11 +52,13 @@ use futures::{FutureExt, future::LocalBoxFuture};
 pub enum MountAction {
     Setup(setup::Setup),
     RenewIssuer(setup::RenewIssuer),
+    RequestIssuer(offline::RequestIssuer),
+    InstallIssuer(offline::InstallIssuer),
     Issue(issue::Issue),
     Sign(issue::Sign),
     Inventory(Inventory),
     Show(inventory::Show),
-    /// List the CAs of a PKI mount
+    /// List or import the CAs of a PKI mount
     #[command(subcommand)]
     Issuer(published::IssuerAction),
     #[command(hide = true)]
@@ -63,6 +75,8 @@ impl MountAction {
         match self {
             Self::Setup(command) => command.run(format).boxed_local(),
             Self::RenewIssuer(command) => command.run(format).boxed_local(),
+            Self::RequestIssuer(command) => command.run(format).boxed_local(),
+            Self::InstallIssuer(command) => command.run(format).boxed_local(),
             Self::Issue(command) => command.run(format).boxed_local(),
             Self::Sign(command) => command.run(format).boxed_local(),
             Self::Inventory(command) => command.run(Engine::Pki, format).boxed_local(),
@@ -70,6 +84,7 @@ impl MountAction {
             Self::Issuer(published::IssuerAction::List(command)) | Self::Issuers(command) => {
                 command.run(format).boxed_local()
             }
+            Self::Issuer(published::IssuerAction::Import(command)) => command.run(format).boxed_local(),
             Self::Chain(command) => command.run(format).boxed_local(),
             Self::Crl(command) => command.run(format).boxed_local(),
             Self::Revocations(command) => command.run(Engine::Pki, format).boxed_local(),

@@ -1,7 +1,7 @@
-//! `conclave pki issuer`, `chain` and `crl`. Their routes need no token.
+//! `conclave pki issuer list`, `chain` and `crl`. Their routes need no token.
 
-use crate::{Engine, ISSUER, Mount, MountArgs, certificate::Certificate, files};
-use clap::{Args, Subcommand};
+use crate::{Engine, ISSUER, Mount, MountArgs, certificate::Certificate, files, import::Import};
+use clap::{Args, Subcommand, builder::ArgPredicate};
 use conclave_cli_admin::text::write_exactly;
 use conclave_cli_connection::vault::VaultRequest;
 use conclave_cli_io::{
@@ -13,11 +13,12 @@ use conclave_client::ClientError;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{io::Write, path::PathBuf};
+use std::{collections::HashSet, io::Write, path::PathBuf};
 
 #[derive(Subcommand, Debug)]
 pub enum IssuerAction {
     List(Issuers),
+    Import(Import),
 }
 
 /// List the issuers of a PKI mount
@@ -38,16 +39,19 @@ pub struct Chain {
     /// Only the root, which clients must trust
     #[arg(long)]
     root: bool,
+    /// Those of every issuer that has neither expired nor been revoked in this mount, as needed during a rotation
+    #[arg(long, conflicts_with = "issuer")]
+    all_issuers: bool,
     #[command(flatten)]
     download: DownloadArgs,
 }
 
-/// Print the current CRL of a PKI mount's issuer
+/// Print the current CRLs of a PKI mount's issuers
 ///
-/// It needs no token.
+/// Without --issuer it prints all, the default issuer's first, because verifiers also need those of former issuers. It needs no token.
 #[derive(Args, Debug)]
 pub struct Crl {
-    /// Write DER instead of PEM
+    /// Write one CRL in DER, instead of PEM
     #[arg(long, requires = "output")]
     der: bool,
     #[command(flatten)]
@@ -57,8 +61,20 @@ pub struct Crl {
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
 struct DownloadArgs {
-    /// The issuer's name or ID
-    #[arg(long, value_name = "ISSUER", default_value = "default")]
+    /// Whether --issuer was given. Defaults apply in this order, so that option's own does not count
+    #[arg(
+        long,
+        hide = true,
+        default_value_if("issuer", ArgPredicate::IsPresent, "true")
+    )]
+    one_issuer: bool,
+    /// Only the issuer with this name or ID, or `default`
+    #[arg(
+        long,
+        value_name = "ISSUER",
+        default_value = "default",
+        hide_default_value = true
+    )]
     issuer: String,
     /// Write it to this file, which is replaced atomically
     #[arg(long, short, value_name = "FILE")]
@@ -69,30 +85,54 @@ struct DownloadArgs {
     mount: MountArgs,
 }
 
+/// A mount's issuers, each with its `issuer_id`, in the order of their expiry.
+pub(crate) async fn list_issuers(mount: &Mount<'_>) -> Result<Vec<Value>, CliError> {
+    let list: Option<Value> = mount
+        .session
+        .find(VaultRequest::list(&mount.route("issuers")))
+        .await?;
+    let mut issuers = Vec::new();
+    for (id, issuer) in list.unwrap_or_default()["key_info"]
+        .as_object()
+        .into_iter()
+        .flatten()
+    {
+        let mut issuer = issuer.clone();
+        issuer["issuer_id"] = id.as_str().into();
+        issuers.push(issuer);
+    }
+    issuers.sort_by_key(|issuer| issuer["not_after"].to_string());
+    Ok(issuers)
+}
+
+/// The issuers that have a key, the default one first.
+pub(crate) async fn list_signers(mount: &Mount<'_>) -> Result<Vec<Value>, CliError> {
+    let mut issuers = list_issuers(mount).await?;
+    issuers.retain(|issuer| issuer["key_id"].as_str().is_some_and(|id| !id.is_empty()));
+    issuers.sort_by_key(|issuer| issuer["is_default"] != true);
+    Ok(issuers)
+}
+
+pub(crate) fn id_of(issuer: &Value) -> &str {
+    issuer["issuer_id"].as_str().unwrap_or_default()
+}
+
+/// X.509's time for "never" does not fit a `Timestamp`.
+fn is_expired(issuer: &Value) -> bool {
+    let not_after = issuer["not_after"].as_str().unwrap_or_default();
+    not_after
+        .parse::<Timestamp>()
+        .is_ok_and(|time| time < Timestamp::now())
+}
+
 impl Issuers {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
-        let list = async |mount: &Mount<'_>| {
-            mount
-                .session
-                .find::<Value>(VaultRequest::list(&mount.route("issuers")))
-                .await
-        };
-        let list = self
+        let list = async |mount: &Mount<'_>| list_issuers(mount).await;
+        let issuers = self
             .mount
             .select(Engine::Pki)
             .run_without_token(format, list)
             .await?;
-        let mut issuers = Vec::new();
-        for (id, issuer) in list.unwrap_or_default()["key_info"]
-            .as_object()
-            .into_iter()
-            .flatten()
-        {
-            let mut issuer = issuer.clone();
-            issuer["issuer_id"] = id.as_str().into();
-            issuers.push(issuer);
-        }
-        issuers.sort_by_key(|issuer| issuer["not_after"].to_string());
         format.print(&issuers, || {
             let rows: Vec<_> = issuers.iter().map(issuer_row).collect();
             table(["SUBJECT", "EXPIRES", "STATE", "NAME", "ID", "SERIAL"], &rows)
@@ -102,62 +142,135 @@ impl Issuers {
 
 impl Chain {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
-        #[derive(Deserialize)]
-        struct Issuer {
-            ca_chain: Vec<String>,
-        }
-        let read = async |mount: &Mount<'_>, name: &str| {
-            let issuer: Option<Issuer> = mount
-                .session
-                .read(&mount.route(&format!("issuer/{name}/json")))
-                .await?;
-            issuer.ok_or_else(|| self.download.missing(mount, "issuer"))
-        };
-        let issuer = self
-            .download
-            .mount
-            .select(Engine::Pki)
+        let read = async |mount: &Mount<'_>, name: &str| self.read_all(mount, name).await;
+        let selection = self.download.mount.select(Engine::Pki);
+        let text = selection
             .run_named_without_token(ISSUER, &self.download.issuer, format, read)
-            .await?;
-        let mut text = String::new();
-        for certificate in &issuer.ca_chain {
-            let certificate = Certificate::from_pem(certificate)?;
-            if !self.root || certificate.is_root {
-                text += &certificate.pem;
-            }
-        }
+            .await?
+            .concat();
         if text.is_empty() {
             let message = "the mount does not have this issuer's root; import it at issuers/import/cert";
             return Err(ClientError::NotFound(message.to_owned()).into());
         }
         self.download.write("certificates", text.as_bytes(), format)
     }
+
+    /// Other issuers are added only on request, because trusting their roots is the operator's decision.
+    async fn read_all(&self, mount: &Mount<'_>, name: &str) -> Result<Vec<String>, CliError> {
+        let mut certificates = match self.all_issuers {
+            true => Vec::new(),
+            false => self.read(mount, name).await?,
+        };
+        if !self.all_issuers && (self.download.one_issuer || !self.root) {
+            return Ok(certificates);
+        }
+        let issuers = list_signers(mount).await?;
+        for issuer in issuers
+            .iter()
+            .filter(|issuer| issuer["revoked"] != true && !is_expired(issuer))
+        {
+            let mut others = self.read(mount, id_of(issuer)).await?;
+            others.retain(|pem| !certificates.contains(pem));
+            if self.all_issuers {
+                certificates.extend(others);
+            } else if !others.is_empty() {
+                mount.session.warn(&format!(
+                    "issuer {} has another root; --all-issuers adds it",
+                    id_of(issuer)
+                ));
+            }
+        }
+        Ok(certificates)
+    }
+
+    async fn read(&self, mount: &Mount<'_>, name: &str) -> Result<Vec<String>, CliError> {
+        #[derive(Deserialize)]
+        struct Issuer {
+            ca_chain: Vec<String>,
+        }
+        let issuer: Option<Issuer> = mount
+            .session
+            .read(&mount.route(&format!("issuer/{name}/json")))
+            .await?;
+        let mut certificates = Vec::new();
+        for pem in issuer
+            .ok_or_else(|| self.download.missing(mount, "issuer"))?
+            .ca_chain
+        {
+            let certificate = Certificate::from_pem(&pem)?;
+            if !self.root || certificate.is_root {
+                certificates.push(certificate.pem);
+            }
+        }
+        Ok(certificates)
+    }
 }
 
 impl Crl {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
-        let read = async |mount: &Mount<'_>, name: &str| {
-            let path = mount.route(&format!(
-                "issuer/{name}/crl/{}",
-                if self.der { "der" } else { "pem" }
-            ));
-            let response = mount.session.send(VaultRequest::read(&path)).await?;
-            match response.body() {
-                [] => Err(self.download.missing(mount, "CRL of the issuer")),
-                bytes => Ok(bytes.to_vec()),
-            }
-        };
-        let mut bytes = self
-            .download
-            .mount
-            .select(Engine::Pki)
+        let read = async |mount: &Mount<'_>, name: &str| self.read_all(mount, name).await;
+        let selection = self.download.mount.select(Engine::Pki);
+        let bytes = selection
             .run_named_without_token(ISSUER, &self.download.issuer, format, read)
             .await?;
+        self.download.write("crl", &bytes, format)
+    }
+
+    /// Fails if any CRL is withheld, so that a file keeps the last copy of it.
+    async fn read_all(&self, mount: &Mount<'_>, name: &str) -> Result<Vec<u8>, CliError> {
+        let mut issuers = match self.download.one_issuer {
+            true => Vec::new(),
+            false => list_signers(mount).await?,
+        };
+        // Issuers with the same key and subject share a CRL.
+        let mut lists = HashSet::new();
+        issuers.retain(|issuer| lists.insert((issuer["key_id"].to_string(), issuer["subject"].to_string())));
+        let mut bytes = Vec::new();
+        for issuer in &issuers {
+            let omit = |reason: &str| {
+                mount.session.warn(&format!(
+                    "the CRL of issuer {} is left out: {reason}",
+                    id_of(issuer)
+                ))
+            };
+            if self.der && issuer["is_default"] != true {
+                omit("a file in DER has only one; fetch it with --issuer");
+                continue;
+            }
+            match self.read(mount, id_of(issuer)).await {
+                Ok(list) => bytes.extend(list),
+                Err(error) => match error.client_error() {
+                    // It may not sign CRLs.
+                    Some(ClientError::Invalid(reason)) if issuer["is_default"] != true => omit(reason),
+                    _ => return Err(error),
+                },
+            }
+        }
+        match bytes.is_empty() {
+            true => self.read(mount, name).await,
+            false => Ok(bytes),
+        }
+    }
+
+    async fn read(&self, mount: &Mount<'_>, name: &str) -> Result<Vec<u8>, CliError> {
+        let path = mount.route(&format!(
+            "issuer/{name}/crl/{}",
+            if self.der { "der" } else { "pem" }
+        ));
+        let mut bytes = mount
+            .session
+            .send(VaultRequest::read(&path))
+            .await?
+            .body()
+            .to_vec();
+        if bytes.is_empty() {
+            return Err(self.download.missing(mount, "CRL of the issuer"));
+        }
         // Files of several CRLs are made by concatenation.
         if !self.der && !bytes.ends_with(b"\n") {
             bytes.push(b'\n');
         }
-        self.download.write("crl", &bytes, format)
+        Ok(bytes)
     }
 }
 
@@ -192,10 +305,7 @@ fn issuer_row(issuer: &Value) -> [String; 6] {
                 .unwrap_or("-"),
         )
     };
-    // X.509's time for "never" does not fit a `Timestamp`.
-    let is_expired = cell("not_after")
-        .parse::<Timestamp>()
-        .is_ok_and(|time| time < Timestamp::now());
+    let is_expired = is_expired(issuer);
     let is_revoked = issuer["revoked"] == true;
     let states = [
         (issuer["is_default"] == true, "default"),

@@ -1,6 +1,6 @@
 //! Revokes certificates, and completes a mount's revocations after a restore.
 
-use crate::{Engine, ISSUER, Mount, MountArgs, certificate::Certificate};
+use crate::{Engine, ISSUER, Mount, MountArgs, settle::Settle};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::VaultRequest;
@@ -9,9 +9,11 @@ use conclave_cli_io::{
     input::Confirmation,
     output::{Format, one_line, table},
 };
+use conclave_client::ClientError;
 use conclave_files::pem;
 use conclave_proto::certificates::{ListImport, RevocationListStatus, RevocationStatus};
-use futures::{FutureExt, future::LocalBoxFuture};
+use futures::FutureExt;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
     fs::File,
@@ -21,17 +23,22 @@ use std::{
 
 /// Above the size of any list that a node publishes.
 const KRL_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const KRL_MAGIC: &[u8] = b"SSHKRL\n";
 
-/// How `conclave pki revoke` names a certificate of a mount.
-pub enum RevokedCertificate<'a> {
-    Serial(&'a str),
-    File(&'a Path),
+/// The response to the import of a list.
+#[derive(Deserialize)]
+pub(crate) struct ImportResponse {
+    #[serde(flatten)]
+    pub(crate) import: ListImport,
+    #[serde(default)]
+    withheld_issuers: Vec<String>,
 }
 
-/// Check and complete a mount's revocations after a restore or recovery
+/// Check and complete revocations after a restore, a failover or a CA's import
 ///
 /// Revocations after the backup are lost with a restore. So the mount then publishes no revocation list until you import the
-/// last one that it published, or confirm that none is newer than the backup.
+/// last one that it published, or confirm that none is newer than the backup. The list of an imported CA is published, but is
+/// incomplete until you do the same.
 #[derive(Args, Debug)]
 pub struct Revocations {
     #[command(subcommand)]
@@ -40,6 +47,13 @@ pub struct Revocations {
 
 #[derive(Subcommand, Debug)]
 enum Action {
+    Settle(Settle),
+    #[command(flatten)]
+    InMount(SingleMountAction),
+}
+
+#[derive(Subcommand, Debug)]
+enum SingleMountAction {
     /// Show whether revocations may be missing, and the last published lists
     ///
     /// A token needs `read` on revocation-status.
@@ -47,7 +61,7 @@ enum Action {
         #[command(flatten)]
         mount: MountArgs,
     },
-    /// Add the entries of a list that was published before the restore
+    /// Add the entries of a list that was published before the restore, or before the CA's import
     ///
     /// Take it from a verifier, a mirror or a host. A token needs `update` on crl/import, or on krl/import for SSH.
     Import {
@@ -56,7 +70,7 @@ enum Action {
         #[command(flatten)]
         mount: MountArgs,
     },
-    /// Confirm that nothing was revoked after the backup, or that you have revoked it again
+    /// Confirm that no revocation from after the backup, or from before a CA's import, is missing
     ///
     /// A token needs `update` on crl/confirm, or on krl/confirm for SSH.
     Confirm {
@@ -68,33 +82,6 @@ enum Action {
         #[command(flatten)]
         mount: MountArgs,
     },
-}
-
-/// Revokes a certificate of a PKI mount. The future is boxed, so that it is compiled in this crate.
-pub fn revoke<'a>(
-    mount: &'a MountArgs,
-    certificate: RevokedCertificate<'a>,
-    confirmation: &'a Confirmation,
-    format: Format,
-) -> LocalBoxFuture<'a, Result<(), CliError>> {
-    let work = async move |mount: &Mount<'_>| match certificate {
-        RevokedCertificate::Serial(serial) => {
-            let fields = json!({"serial_number": serial});
-            send_revocation(mount, serial, &fields, confirmation, format).await
-        }
-        RevokedCertificate::File(path) => {
-            let chain = pem::certificates(path).map_err(|error| CliError::Invalid(error.to_string()))?;
-            let unreadable =
-                || CliError::Invalid(format!("{}: the certificate cannot be parsed", path.display()));
-            let certificate = chain
-                .first()
-                .and_then(|der| Certificate::from_der(der))
-                .ok_or_else(unreadable)?;
-            let fields = json!({"certificate": certificate.pem});
-            send_revocation(mount, &certificate.serial_number, &fields, confirmation, format).await
-        }
-    };
-    mount.select(Engine::Pki).run(format, work).boxed_local()
 }
 
 /// Asks for confirmation, revokes the certificate that `fields` name, and prints the result.
@@ -124,18 +111,24 @@ pub async fn send_revocation(
 
 impl Revocations {
     pub async fn run(&self, engine: Engine, format: Format) -> Result<(), CliError> {
-        let (Action::Status { mount } | Action::Import { mount, .. } | Action::Confirm { mount, .. }) =
-            &self.action;
-        let issuer = match &self.action {
-            Action::Confirm { issuer, .. } => issuer.as_deref(),
-            Action::Status { .. } | Action::Import { .. } => None,
+        match &self.action {
+            Action::Settle(command) => command.run(format).boxed_local().await,
+            Action::InMount(action) => action.run(engine, format).await,
+        }
+    }
+}
+
+impl SingleMountAction {
+    async fn run(&self, engine: Engine, format: Format) -> Result<(), CliError> {
+        let (Self::Status { mount } | Self::Import { mount, .. } | Self::Confirm { mount, .. }) = self;
+        let issuer = match self {
+            Self::Confirm { issuer, .. } => issuer.as_deref(),
+            Self::Status { .. } | Self::Import { .. } => None,
         };
-        let work = async |mount: &Mount<'_>, issuer: Option<&str>| match &self.action {
-            Action::Status { .. } => show_status(mount, format).await,
-            Action::Import { file, .. } => import(mount, engine, file, format).await,
-            Action::Confirm { confirmation, .. } => {
-                confirm(mount, engine, issuer, confirmation, format).await
-            }
+        let work = async |mount: &Mount<'_>, issuer: Option<&str>| match self {
+            Self::Status { .. } => show_status(mount, format).await,
+            Self::Import { file, .. } => import(mount, engine, file, format).await,
+            Self::Confirm { confirmation, .. } => confirm(mount, engine, issuer, confirmation, format).await,
         };
         mount
             .select(engine)
@@ -144,9 +137,26 @@ impl Revocations {
     }
 }
 
-async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> {
+async fn read_status(mount: &Mount<'_>) -> Result<RevocationStatus, CliError> {
     let request = VaultRequest::read(&mount.route("revocation-status"));
-    let status: RevocationStatus = mount.session.send(request).await?.data()?;
+    mount.session.send(request).await?.data()
+}
+
+/// The issuer of each list that is in doubt after a restore. That of a KRL is empty.
+pub(crate) async fn withheld_issuers(mount: &Mount<'_>) -> Result<Vec<String>, CliError> {
+    let lists = read_status(mount).await?.lists.into_iter();
+    Ok(lists
+        .filter(|list| list.restore_time.is_some())
+        .map(|list| list.issuer)
+        .collect())
+}
+
+async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> {
+    let status = read_status(mount).await?;
+    let effect = match status.lists.iter().any(|list| list.restore_time.is_some()) {
+        true => "Lists whose revocations may be missing are withheld",
+        false => "An imported CA's list is published without its earlier revocations",
+    };
     format.print(&status, || {
         let rows: Vec<_> = status.lists.iter().map(status_row).collect();
         let text = table(
@@ -156,7 +166,7 @@ async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> 
         match status.may_be_missing {
             false => text,
             true => format!(
-                "{text}\n\nThose lists are withheld. Run `{}` with the last published one, or `{}`.",
+                "{text}\n\n{effect}. Run `{}` with the last published one, or `{}`.",
                 mount.command("revocation import FILE"),
                 mount.command("revocation confirm")
             ),
@@ -168,10 +178,10 @@ fn status_row(list: &RevocationListStatus) -> [String; 5] {
     let cell = |text: Option<&str>| one_line(text.filter(|text| !text.is_empty()).unwrap_or("-"));
     [
         cell(Some(list.issuer.as_str())),
-        if list.may_be_missing {
-            "may be missing"
-        } else {
-            "complete"
+        match (list.may_be_missing, &list.restore_time) {
+            (true, Some(_)) => "may be missing",
+            (true, None) => "unknown before import",
+            (false, _) => "complete",
         }
         .to_owned(),
         cell(list.entries.map(|count| count.to_string()).as_deref()),
@@ -180,11 +190,29 @@ fn status_row(list: &RevocationListStatus) -> [String; 5] {
     ]
 }
 
+pub(crate) async fn send_list(
+    mount: &Mount<'_>,
+    engine: Engine,
+    list: &[u8],
+) -> Result<ImportResponse, CliError> {
+    let (field, text) = (engine.list(), BASE64_STANDARD.encode(list));
+    let request = VaultRequest::write(&mount.route(&format!("{field}/import")), &json!({ field: text }));
+    mount.session.send(request.long_running()).await?.data()
+}
+
 async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) -> Result<(), CliError> {
-    let (field, mut is_complete) = (engine.list(), true);
+    let (mut is_complete, mut withheld, mut rejection) = (true, Vec::new(), None);
     for list in read_lists(engine, path)? {
-        let request = VaultRequest::write(&mount.route(&format!("{field}/import")), &json!({ field: list }));
-        let result: ListImport = mount.session.send(request.long_running()).await?.data()?;
+        let response = match send_list(mount, engine, &list).await {
+            // The restore may have lost one of the file's issuers.
+            Err(error) if matches!(error.client_error(), Some(ClientError::Invalid(_))) => {
+                rejection = rejection.or(Some(error));
+                continue;
+            }
+            response => response?,
+        };
+        let result = response.import;
+        withheld = response.withheld_issuers;
         is_complete &= !result.may_be_missing;
         format.print(&result, || {
             format!(
@@ -192,6 +220,15 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
                 result.entries, result.added
             )
         })?;
+    }
+    if !withheld.is_empty() {
+        format.warn(&format!(
+            "{mount} still withholds the CRLs of these issuers: {}; import their last ones too",
+            withheld.join(", ")
+        ));
+    }
+    if let Some(error) = rejection {
+        return Err(error);
     }
     match is_complete {
         true => Ok(()),
@@ -202,12 +239,16 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
     }
 }
 
-/// The lists in a file, in base64.
-fn read_lists(engine: Engine, path: &Path) -> Result<Vec<String>, CliError> {
-    if engine == Engine::Pki {
-        let lists = pem::revocation_lists(path).map_err(|error| CliError::Invalid(error.to_string()))?;
-        return Ok(lists.iter().map(|der| BASE64_STANDARD.encode(der)).collect());
+/// The lists in a file, in their binary form.
+pub(crate) fn read_lists(engine: Engine, path: &Path) -> Result<Vec<Vec<u8>>, CliError> {
+    if engine == Engine::Ssh {
+        return Ok(vec![read_krl(path)?]);
     }
+    let lists = pem::revocation_lists(path).map_err(|error| CliError::Invalid(error.to_string()))?;
+    Ok(lists.iter().map(|der| der.to_vec()).collect())
+}
+
+pub fn read_krl(path: &Path) -> Result<Vec<u8>, CliError> {
     let mut bytes = Vec::new();
     let result = File::open(path).and_then(|file| file.take(KRL_BYTES_MAX + 1).read_to_end(&mut bytes));
     let reason = match result {
@@ -216,8 +257,8 @@ fn read_lists(engine: Engine, path: &Path) -> Result<Vec<String>, CliError> {
             format!("it has more than {KRL_BYTES_MAX} bytes")
         }
         // Any other file could be a private key.
-        Ok(_) if !bytes.starts_with(b"SSHKRL\n") => "it is not a KRL, as `RevokedKeys` names one".to_owned(),
-        Ok(_) => return Ok(vec![BASE64_STANDARD.encode(bytes)]),
+        Ok(_) if !bytes.starts_with(KRL_MAGIC) => "it is not a KRL, as `RevokedKeys` names one".to_owned(),
+        Ok(_) => return Ok(bytes),
     };
     Err(CliError::Invalid(format!("{}: {reason}", path.display())))
 }
@@ -239,7 +280,7 @@ async fn confirm(
         }
     };
     confirmation.require(&format!(
-        "Confirm that no revocation of {mount} is missing? A certificate that was revoked after the backup is then valid again."
+        "Confirm that no revocation of {mount} is missing? A certificate whose revocation was lost is then valid again."
     ))?;
     let path = mount.route(&format!("{}/confirm", engine.list()));
     mount

@@ -57,6 +57,8 @@ impl CrlEntries {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CrlTemplate {
     pub number: u64,
+    /// The bits above the 64th, of both `number` and `delta_base`.
+    pub number_prefix: u128,
     pub this_update: i64,
     pub next_update: i64,
     /// For a delta CRL, the number of the complete CRL that it updates.
@@ -87,12 +89,15 @@ impl CrlTemplate {
             .subject_key_id
             .clone()
             .unwrap_or_else(|| issuer.public_key.key_id());
+        let encode_number = |number: u64| {
+            der::unsigned(&[&self.number_prefix.to_be_bytes()[..], &number.to_be_bytes()[..]].concat())
+        };
         let mut extensions = vec![
             Extension::new(oid::AUTHORITY_KEY_ID, false, encode_authority_key_id(&key_id)),
-            Extension::new(oid::CRL_NUMBER, false, der::number(self.number)),
+            Extension::new(oid::CRL_NUMBER, false, encode_number(self.number)),
             // RFC 5280, section 5.2.6, forbids the URLs of deltas in a delta.
             match self.delta_base {
-                Some(base) => Extension::new(oid::DELTA_CRL_INDICATOR, true, der::number(base)),
+                Some(base) => Extension::new(oid::DELTA_CRL_INDICATOR, true, encode_number(base)),
                 None => Extension::new(
                     oid::FRESHEST_CRL,
                     false,
@@ -139,8 +144,11 @@ impl UnsignedCrl {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Crl {
     pub issuer: Name,
+    /// The low 64 bits of its number.
     pub number: Option<u64>,
-    /// For a delta CRL, the number of the complete CRL that it updates.
+    /// The bits above those.
+    pub number_prefix: u128,
+    /// For a delta CRL, the low 64 bits of the number of the complete CRL that it updates.
     pub delta_base: Option<u64>,
     pub this_update: i64,
     pub next_update: Option<i64>,
@@ -197,15 +205,15 @@ impl Crl {
             .optional(der::constructed(0))?
             .map_or(Ok(Vec::new()), Extension::parse_list)?;
         reader.finish()?;
-        let number = |oid| {
-            find(&extensions, oid)
-                .map(|value| Reader::new(value).number())
-                .transpose()
-        };
+        let number = find(&extensions, oid::CRL_NUMBER).map(parse_number).transpose()?;
+        let delta_base = find(&extensions, oid::DELTA_CRL_INDICATOR)
+            .map(parse_number)
+            .transpose()?;
         Ok(Self {
             issuer,
-            number: number(oid::CRL_NUMBER)?,
-            delta_base: number(oid::DELTA_CRL_INDICATOR)?,
+            number: number.map(|(_, low_bits)| low_bits),
+            number_prefix: number.map_or(0, |(prefix, _)| prefix),
+            delta_base: delta_base.map(|(_, low_bits)| low_bits),
             this_update,
             next_update,
             authority_key_id: find(&extensions, oid::AUTHORITY_KEY_ID)
@@ -236,6 +244,20 @@ impl CrlEntry {
             reason,
         })
     }
+}
+
+/// Splits a CRL's number into its prefix and its low 64 bits. RFC 5280, section 5.2.3, allows 20 bytes.
+fn parse_number(value: &[u8]) -> Parsed<(u128, u64)> {
+    let digits = Reader::new(value).unsigned()?;
+    if digits.len() > 20 {
+        return Err(Malformed("its number has more than 20 bytes"));
+    }
+    Ok(digits.iter().fold((0_u128, 0_u64), |(prefix, low_bits), digit| {
+        (
+            (prefix << 8) | u128::from(low_bits >> 56),
+            (low_bits << 8) | u64::from(*digit),
+        )
+    }))
 }
 
 fn find<'a>(extensions: &'a [Extension], oid: &[u8]) -> Option<&'a [u8]> {

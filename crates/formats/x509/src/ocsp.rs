@@ -1,7 +1,7 @@
 //! OCSP (RFC 6960). A delegated responder signs the responses, so that a request never uses the issuer's key.
 
 use crate::{
-    BasicConstraints, Certificate, CertificateTemplate, Extension, Extensions, KeyUsage, Oid, Result,
+    BasicConstraints, Certificate, CertificateTemplate, Extension, Extensions, KeyUsage, Name, Oid, Result,
     SerialNumber, SignatureAlgorithm, Subject, SubjectKey, UnsignedCertificate, check_size,
     der::{self, Malformed, Parsed, Reader},
     invalid, oid,
@@ -170,14 +170,21 @@ impl PendingResponder {
         not_before: i64,
         not_after: i64,
     ) -> Result<Self> {
+        Self::in_chain(issuer, &[issuer], algorithm, not_before, not_after)
+    }
+
+    /// Like [`Self::new`], with a name that all CAs in the issuer's chain permit.
+    pub fn in_chain(
+        issuer: &Certificate,
+        chain: &[&Certificate],
+        algorithm: SignatureAlgorithm,
+        not_before: i64,
+        not_after: i64,
+    ) -> Result<Self> {
         let key = KeyMaterial::generate(KeySpec::of(KeyType::EcdsaP256))?;
-        let subject = Subject {
-            common_name: "OCSP responder".into(),
-            ..Subject::default()
-        };
         let template = CertificateTemplate {
             serial_number: SerialNumber::random()?,
-            subject: subject.to_name(),
+            subject: responder_name(chain),
             public_key: SubjectKey::of(&key)?,
             not_before,
             not_after,
@@ -205,6 +212,23 @@ impl PendingResponder {
             key: self.key,
         })
     }
+}
+
+/// Verifiers apply a CA's constraints on directory names to its responder too.
+fn responder_name(chain: &[&Certificate]) -> Name {
+    let constraints: Vec<Vec<Name>> = chain.iter().map(|ca| ca.permitted_directories()).collect();
+    let is_permitted = |name: &&Name| {
+        constraints
+            .iter()
+            .all(|bases| bases.is_empty() || bases.iter().any(|base| name.is_within(base)))
+    };
+    let top = Subject::default().to_name();
+    constraints
+        .iter()
+        .flatten()
+        .find(is_permitted)
+        .unwrap_or(&top)
+        .child("OCSP responder")
 }
 
 /// Signs responses for one issuer. Its key exists only in this value.

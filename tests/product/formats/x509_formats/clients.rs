@@ -57,6 +57,7 @@ impl Ca {
     fn crl(&self, entries: &CrlEntries, delta_base: Option<u64>) -> Vec<u8> {
         let template = CrlTemplate {
             number: 1 << 40,
+            number_prefix: 0,
             this_update: now() - 60,
             next_update: now() + 3600,
             delta_base,

@@ -8,6 +8,7 @@ use crate::{
     },
     errors::{is_rejection, key_error},
     fields::text,
+    revocation::import_warnings,
     scope::Scope,
 };
 use conclave_api::ApiResponse;
@@ -185,6 +186,17 @@ async fn import(
         }
     }
     let (authority, import) = result?;
+    let mut issuers: Vec<_> = authority.issuers().collect();
+    issuers.retain(|issuer| {
+        import.imported_issuers.contains(&issuer.id) || public_keys.contains(&issuer.certificate.public_key)
+    });
+    warnings.extend(import_warnings(scope, &issuers).await?);
+    warnings.extend(
+        bundle
+            .certificates
+            .iter()
+            .flat_map(|certificate| certificate.limitations()),
+    );
     let mut mapping = BTreeMap::new();
     for id in import.imported_issuers.iter().chain(&import.existing_issuers) {
         let issuer = authority.issuer(id)?;

@@ -1,6 +1,6 @@
 //! `config/crl`: the settings of a mount's CRLs and OCSP responses.
 
-use super::audit_lookup;
+use super::{audit_lookup, history::History};
 use crate::scope::Scope;
 use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
@@ -24,7 +24,7 @@ use conclave_vault::{
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use zeroize::Zeroizing;
 
 /// The name of each of the mount's records of which there is only one.
@@ -45,8 +45,14 @@ pub(super) struct CrlConfig {
     enable_delta: bool,
     delta_rebuild_interval: String,
     max_crl_entries: i64,
-    /// Whether a role has ever had `no_store`. Its certificates can outlive it.
+    /// Whether a role had `no_store` before state machine version 15, so that the expiry of its certificates is unknown.
     pub(super) has_unstored_certificates: bool,
+    /// The Unix time until which later unstored certificates can be valid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unstored_until: Option<i64>,
+    /// By the names of their lists.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) histories: BTreeMap<String, History>,
 }
 
 const ENTERPRISE_FLAGS: [&str; 3] = [
@@ -141,6 +147,8 @@ impl Default for CrlConfig {
             delta_rebuild_interval: "15m".to_owned(),
             max_crl_entries: 100_000,
             has_unstored_certificates: false,
+            unstored_until: None,
+            histories: BTreeMap::new(),
         }
     }
 }
@@ -152,6 +160,11 @@ impl CrlConfig {
 
     pub(super) fn ocsp_expiry_s(&self) -> i64 {
         seconds(&self.ocsp_expiry)
+    }
+
+    /// Whether a certificate that is not stored can be valid at a Unix time.
+    pub(super) fn has_unstored_at(&self, time: i64) -> bool {
+        self.has_unstored_certificates || self.unstored_until.is_some_and(|until| time <= until)
     }
 
     /// How long before its expiry a CRL is renewed.
@@ -264,25 +277,27 @@ pub(super) async fn load_written<R: Record + Default>(call: &Call) -> Result<Arc
     load(&call.app, &call.address.mounted).await
 }
 
-/// Records that the mount may have certificates that it did not store, so that OCSP reports them as good. Returns whether that
-/// is new.
-pub(crate) async fn allow_unstored_certificates(scope: Scope<'_>) -> Result<bool, VaultError> {
+/// Changes the state that is stored with the settings, and waits until this node has applied that.
+pub(super) async fn change(
+    scope: Scope<'_>,
+    edit: &(dyn Fn(&mut CrlConfig) + Sync),
+) -> Result<(), VaultError> {
     let Scope { app, caller, mount } = scope;
-    if load::<CrlConfig>(app, mount).await?.has_unstored_certificates {
-        return Ok(false);
-    }
     let change = |config: Result<Option<Arc<CrlConfig>>, _>| {
-        Ok(Some(CrlConfig {
-            has_unstored_certificates: true,
-            ..config.ok().flatten().as_deref().cloned().unwrap_or_default()
-        }))
+        let mut config: CrlConfig = config.ok().flatten().as_deref().cloned().unwrap_or_default();
+        edit(&mut config);
+        Ok(Some(config))
     };
     let (home, name) = (&mount.namespace.home, record_name(mount));
     let write = app
         .operations
         .change_record::<CrlConfig>(caller, home, &name, &change, app.deadline());
     write.boxed().await?;
-    Ok(true)
+    app.cluster
+        .read_barrier(app.deadline())
+        .await
+        .map_err(OperationError::from)?;
+    Ok(())
 }
 
 fn record_name(mount: &LocatedMount) -> String {

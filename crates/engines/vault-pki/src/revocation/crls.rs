@@ -5,6 +5,7 @@
 
 use super::{
     config::{self, CrlConfig},
+    history::History,
     lists, run_blocking,
 };
 use crate::{
@@ -85,7 +86,7 @@ impl CrlPlan {
         let (name, settings) = match self.base {
             Some(base) => (format!("{} delta", signer.list_name()), base.number.to_string()),
             None => {
-                let settings = format!(
+                let mut settings = format!(
                     "{} {} {} {} {} {}",
                     signer.id,
                     signer.revocation_algorithm()?.name(),
@@ -94,6 +95,9 @@ impl CrlPlan {
                     config.disable,
                     self.delta_urls().join(" ")
                 );
+                if let prefix @ 1.. = History::of(signer, config).number_prefix {
+                    settings = format!("{settings} {prefix}");
+                }
                 (signer.list_name(), settings)
             }
         };
@@ -115,6 +119,7 @@ impl CrlPlan {
         let template = CrlTemplate {
             // OpenSSL ignores a delta whose number is not above its base's.
             number: self.base.map_or(draft.number, |base| base.number + 1),
+            number_prefix: History::of(&self.signer, &self.config).number_prefix,
             this_update,
             next_update: this_update + self.config.expiry_s(),
             delta_base: self.base.map(|base| base.number),

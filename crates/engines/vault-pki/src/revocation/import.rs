@@ -3,12 +3,13 @@
 use super::{
     audit_lookup,
     config::{self, CrlConfig},
+    history::{self, History},
     lists,
-    revoke::KnownCertificate,
+    revoke::{KnownCertificate, last_expiry_ms},
     run_blocking,
 };
 use crate::{
-    authority::{Authority, Issuer, NotAfterBehavior},
+    authority::{Authority, Issuer},
     errors::is_rejection,
     fields::text,
     scope::Scope,
@@ -16,7 +17,7 @@ use crate::{
 };
 use conclave_api::ApiResponse;
 use conclave_certificates::{Batch, Revocation};
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Action};
 use conclave_key_algorithms::KeyError;
 use conclave_vault::{
     body::Body,
@@ -30,6 +31,7 @@ use conclave_x509::Crl;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::slice;
 
 /// The largest CRL that a mount publishes fits, in PEM.
 const CRL_BODY_BYTES_MAX: usize = 96 << 20;
@@ -48,6 +50,11 @@ const ISSUER_REF: Field = field(
     "issuer_ref",
     Kind::Text,
     "The issuer's name or ID. By default, all issuers.",
+);
+const ONLY: Field = field(
+    "only",
+    Kind::Text,
+    "`restore` or `import`: the one cause of doubt to confirm. By default, both.",
 );
 const CERTIFICATES: Field = field(
     "certificates",
@@ -82,9 +89,10 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         .write(Action::Revoke, import_crl)
         .fields(&[CRL])
         .with_large_body(CRL_BODY_BYTES_MAX);
-    let confirm_route = RouteSpec::new("Confirms that a restore or recovery has lost no revocation.")
-        .write(Action::Put, confirm)
-        .fields(&[ISSUER_REF]);
+    let confirm_route =
+        RouteSpec::new("Confirms that a restore, a recovery or the import of a CA has lost no revocation.")
+            .write(Action::Put, confirm)
+            .fields(&[ISSUER_REF, ONLY]);
     let certificates_route = RouteSpec::new("Stores certificates that the mount's issuers signed elsewhere.")
         .write(Action::Put, import_certificates)
         .fields(&[CERTIFICATES])
@@ -107,41 +115,69 @@ async fn status_response(call: &Call, warnings: &[String]) -> Result<ApiResponse
     let snapshot = scope.certificates().snapshot().await?;
     let authority = Authority::local(scope.app, scope.mount).await?;
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
-    let status = snapshot.revocation_status(&lists::specs(&authority, &config))?;
+    let status = snapshot.revocation_status(&lists::specs(scope.app, &authority, &config))?;
     Ok(envelope::ok_with_warnings(&call.caller, &status, warnings))
 }
 
 async fn confirm(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let (fields, scope) = (Fields::read(&body)?, Scope::of(&call));
-    let reference = text(&fields, &ISSUER_REF)?;
+    let (reference, only) = (text(&fields, &ISSUER_REF)?, text(&fields, &ONLY)?);
+    if !["", "restore", "import"].contains(&only.as_str()) {
+        return Err(VaultError::field(ONLY.name, "it must be restore or import"));
+    }
     let authority = Authority::current(scope).await?;
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
-    let specs = match reference.as_str() {
-        "" => lists::specs(&authority, &config),
-        reference => vec![lists::spec(&authority.issuer(reference)?, &config)],
+    let issuers = match reference.as_str() {
+        "" => lists::owners(&authority),
+        reference => vec![authority.issuer(reference)?],
     };
-    scope.certificates().confirm_lists(scope.caller, &specs).await?;
-    status_response(&call, &fields.warnings(&[ISSUER_REF])).await
+    if only != "import" {
+        let specs: Vec<_> = issuers
+            .iter()
+            .map(|issuer| lists::spec(issuer, &config))
+            .collect();
+        scope.certificates().confirm_lists(scope.caller, &specs).await?;
+    } else {
+        let mut batch = Batch::default();
+        batch.audit("confirmed that no revocation is missing".to_owned());
+        scope.certificates().commit(scope.caller, batch).await?;
+    }
+    if only != "restore" {
+        history::confirm(scope, &issuers, 0).await?;
+    }
+    status_response(&call, &fields.warnings(&[ISSUER_REF, ONLY])).await
 }
 
 async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let (fields, scope) = (Fields::read(&body)?, Scope::of(&call));
     let (crl_text, mut warnings) = (text(&fields, &CRL)?, fields.warnings(&[CRL]));
     let authority = Authority::current(scope).await?;
-    let (issuer, number, revocations) = run_blocking(move || read_crl(&authority, &crl_text)).await?;
+    let (issuer, crl, revocations) = run_blocking(move || read_crl(&authority, &crl_text)).await?;
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
     let (store, spec) = (scope.certificates(), lists::spec(&issuer, &config));
+    let (number_prefix, number) = History::of(&issuer, &config).numbering_after(&crl)?;
+    if number_prefix > 0 {
+        call.require_version(CLUSTER_SETTINGS).await?;
+    }
     let import = store
         .import_list(scope.caller, &spec, number, revocations)
         .await?;
     warnings.extend(import.warning.clone());
+    if number.is_none() || !history::is_own(&crl, &issuer) {
+        history::confirm(scope, slice::from_ref(&issuer), number_prefix).await?;
+    }
+    warnings.extend(history::import_warnings(scope, slice::from_ref(&issuer)).await?);
+    let specs = lists::specs(scope.app, &issuer.authority, &config);
+    let status = store.snapshot().await?.revocation_status(&specs)?;
+    let withheld = status.lists.iter().filter(|list| list.restore_time.is_some());
     let mut data = json!(import);
+    data["withheld_issuers"] = withheld.map(|list| list.issuer.as_str()).collect();
     data["issuer_id"] = json!(issuer.id);
     Ok(envelope::ok_with_warnings(&call.caller, &data, &warnings))
 }
 
-/// The issuer that signed a CRL, the CRL's number, and its revocations.
-fn read_crl(authority: &Authority, text: &str) -> Result<(Issuer, Option<u64>, Vec<Revocation>), KeyError> {
+/// The issuer that signed a CRL, that CRL, and its revocations.
+fn read_crl(authority: &Authority, text: &str) -> Result<(Issuer, Crl, Vec<Revocation>), KeyError> {
     let reject = |reason: &str| KeyError::Invalid(reason.to_owned());
     let crl = Crl::from_text(text)?;
     let issuer = authority
@@ -152,11 +188,7 @@ fn read_crl(authority: &Authority, text: &str) -> Result<(Issuer, Option<u64>, V
         return Err(reject("a delta CRL cannot be imported; import the complete CRL"));
     }
     // A CRL does not say when its certificates expire, so an entry stays for as long as any of them can be valid.
-    let expiries_ms = lists::equivalents(&issuer).map(|issuer| match issuer.not_after_behavior {
-        NotAfterBehavior::Permit => u64::MAX,
-        _ => seconds_to_ms(issuer.certificate.not_after),
-    });
-    let (not_after_ms, list) = (expiries_ms.max().unwrap_or(u64::MAX), issuer.list_name());
+    let (not_after_ms, list) = (last_expiry_ms(&issuer), issuer.list_name());
     let entries = crl
         .entries
         .iter()
@@ -170,7 +202,7 @@ fn read_crl(authority: &Authority, text: &str) -> Result<(Issuer, Option<u64>, V
         reason: entry.reason.unwrap_or_default(),
     });
     let revocations = revocations.collect();
-    Ok((issuer, crl.number, revocations))
+    Ok((issuer, crl, revocations))
 }
 
 async fn import_certificates(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -192,7 +224,14 @@ async fn import_certificates(call: Call, body: Body) -> Result<ApiResponse, Vaul
                     revoked_ms: item.revocation_time.saturating_mul(1_000).min(snapshot.now_ms()),
                     ..Revocation::of(&known.summary)
                 }));
-                certificates.push(known);
+                let serial = &known.summary.serial;
+                if known.is_stored || snapshot.certificate(serial)?.is_none() {
+                    certificates.push(known);
+                } else {
+                    let error =
+                        format!("a different certificate with serial {serial} is stored in this mount");
+                    import.rejected.push(json!({"index": index, "error": error}));
+                }
             }
             Err(error) if is_rejection(&error) => import
                 .rejected

@@ -2,10 +2,13 @@
 //!
 //! Verifiers identify a CA by its subject and key, so all issuers that have the same of both are *equivalent*.
 
-use super::config::{self, CrlConfig};
+use super::{
+    config::{self, CrlConfig},
+    history,
+};
 use crate::{
     authority::{Authority, Issuer, Usage},
-    expiry::{monitored_issuers, signers},
+    expiry,
 };
 use conclave_api::AppState;
 use conclave_certificates::{ListSpec, MountDescription, Snapshot};
@@ -13,7 +16,7 @@ use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_vault::errors::VaultError;
 use conclave_x509::Certificate;
 use futures::{FutureExt, future::BoxFuture};
-use std::{cmp::Reverse, collections::HashSet, slice, sync::Arc};
+use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 
 /// An issuer and those that are equivalent to it.
 pub(super) fn equivalents(issuer: &Issuer) -> impl Iterator<Item = Issuer> + '_ {
@@ -48,21 +51,31 @@ pub(super) fn issuer_of(authority: &Authority, certificate: &Certificate) -> Opt
     issuers.find(|issuer| certificate.is_signed_by(&issuer.certificate))
 }
 
-pub(super) fn spec(issuer: &Issuer, config: &CrlConfig) -> ListSpec {
-    let signer = signer(issuer, Usage::CrlSigning).ok();
+/// Since when the mount has a CA.
+pub(super) fn created_ms(issuer: &Issuer) -> u64 {
     // The key outlives deleted issuers, and an issuer without a key can have revocations.
     let created_ms = issuer.key().map_or(issuer.created_ms, |key| key.created_ms);
+    equivalents(issuer).fold(created_ms, |time_ms, other| time_ms.min(other.created_ms))
+}
+
+pub(super) fn spec(issuer: &Issuer, config: &CrlConfig) -> ListSpec {
+    let signer = signer(issuer, Usage::CrlSigning).ok();
     ListSpec {
         name: issuer.list_name(),
         issuer: signer.as_ref().unwrap_or(issuer).label().to_owned(),
-        created_ms: equivalents(issuer).fold(created_ms, |time_ms, other| time_ms.min(other.created_ms)),
+        created_ms: created_ms(issuer),
         renews: signer.is_some() && !config.disable,
+        unconfirmed_import_ms: history::unconfirmed_import_ms(issuer, config),
     }
 }
 
-pub(super) fn specs(authority: &Authority, config: &CrlConfig) -> Vec<ListSpec> {
-    let issuers = owners(authority);
-    issuers.iter().map(|issuer| spec(issuer, config)).collect()
+pub(super) fn specs(app: &AppState, authority: &Authority, config: &CrlConfig) -> Vec<ListSpec> {
+    let specs = owners(authority).into_iter().map(|issuer| {
+        let mut spec = spec(&issuer, config);
+        spec.unconfirmed_import_ms.take_if(|_| !history::is_recorded(app));
+        spec
+    });
+    specs.collect()
 }
 
 /// Explains why an issuer's CRL is withheld, if it is.
@@ -75,7 +88,7 @@ pub(super) fn withholding_reason(
     config: &CrlConfig,
 ) -> Result<Option<String>, OperationError> {
     let spec = spec(issuer, config);
-    let is_withheld = spec.renews && snapshot.revocation_status(slice::from_ref(&spec))?.may_be_missing;
+    let is_withheld = spec.renews && snapshot.is_withheld(&spec)?;
     Ok(is_withheld.then(|| {
         format!(
             "the CRL of issuer {} is withheld, because a restore or recovery may have lost revocations; import the last \
@@ -95,9 +108,8 @@ pub(crate) fn describe<'a>(
         let authority = Authority::local(app, mount).await?;
         let config = config::load::<CrlConfig>(app, mount).await?;
         Ok(MountDescription {
-            issuers: monitored_issuers(app, mount, &authority).await?,
-            signers: signers(&authority),
-            lists: specs(&authority, &config),
+            lists: specs(app, &authority, &config),
+            ..expiry::describe(app, mount, &authority).await?
         })
     }
     .boxed()

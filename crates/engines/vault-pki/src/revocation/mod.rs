@@ -10,6 +10,8 @@
 //! | `custom_crls` | signs CRLs that the caller composes |
 //! | `ocsp` | responds to OCSP requests |
 //! | `import` | imports CRLs and certificates, after a restore or from another CA |
+//! | `history` | the revocations and CRL numbers of a CA from before its import |
+//! | `unstored` | until when certificates that are not stored can be valid |
 //! | `config` | `config/crl` |
 //! | `tidy` | Vault's routes for tidying, which have nothing to do |
 
@@ -18,15 +20,18 @@ mod config;
 mod crl_routes;
 mod crls;
 mod custom_crls;
+mod history;
 mod import;
 mod lists;
 mod ocsp;
 mod revoke;
 mod tidy;
+mod unstored;
 
-pub(crate) use config::allow_unstored_certificates;
 pub(crate) use crls::RENEWAL_JOB;
+pub(crate) use history::import_warnings;
 pub(crate) use lists::describe;
+pub(crate) use unstored::{allow_unstored_certificates, record_unstored};
 
 use crate::errors::key_error;
 use conclave_key_algorithms::KeyError;

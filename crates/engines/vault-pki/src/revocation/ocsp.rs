@@ -5,10 +5,10 @@
 
 use super::{
     config::{self, CrlConfig},
-    lists,
+    history, lists,
 };
 use crate::{
-    authority::{Authority, Issuer, Usage},
+    authority::{Authority, Issuer, Usage, moves::select_responder},
     errors::{is_rejection, key_error, retry_on_change},
     scope::Scope,
     signing::{compute, issuer_key, ms_to_seconds},
@@ -32,6 +32,8 @@ const RESPONSE_TYPE: &str = "application/ocsp-response";
 const RESPONDER_USE_S: i64 = 60 * 60;
 /// A responder's certificate cannot be revoked, so no setting may make it long-lived.
 const RESPONSE_LIFETIME_MAX_S: i64 = 7 * 24 * 60 * 60;
+/// The lifetime of a response that an import or a confirmation can correct. Verifiers cache one without any for longer.
+const DOUBT_LIFETIME_S: i64 = 30;
 /// The allowance for the clocks of verifiers.
 const CLOCK_SKEW_S: i64 = 5 * 60;
 
@@ -94,8 +96,9 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 }
 
 async fn post(call: PublicCall) -> ApiResponse {
-    match call.read_raw_body(OCSP_REQUEST_LIMIT_BYTES).await {
-        Ok(body) => respond(&call, OcspRequest::from_der(&body).ok()).await,
+    let body = call.read_raw_body(OCSP_REQUEST_LIMIT_BYTES).await;
+    match body {
+        Ok(body) => respond(call, OcspRequest::from_der(&body).ok()).await,
         Err(error) => error_response(&error),
     }
 }
@@ -104,13 +107,17 @@ async fn get(call: PublicCall) -> ApiResponse {
     // Some clients add a slash to a URL that already ends in one. A request in base64 never starts with one.
     let text = call.address.rest().strip_prefix("ocsp").unwrap_or_default();
     let request = OcspRequest::from_base64(text.trim_start_matches('/')).ok();
-    respond(&call, request).await
+    respond(call, request).await
 }
 
-async fn respond(call: &PublicCall, request: Option<OcspRequest>) -> ApiResponse {
+async fn respond(mut call: PublicCall, request: Option<OcspRequest>) -> ApiResponse {
     let Some(request) = request else {
         return failure(StatusCode::BAD_REQUEST, OcspFailure::MalformedRequest);
     };
+    if let Err(error) = select_responder(&mut call, &request.queries[0]).await {
+        return error_response(&error.into());
+    }
+    let call = &call;
     match retry_on_change(&call.app, || try_respond(call, &request)).await {
         Ok(Some(response)) => envelope::raw(RESPONSE_TYPE, response),
         Ok(None) => failure(StatusCode::UNAUTHORIZED, OcspFailure::Unauthorized),
@@ -135,7 +142,15 @@ async fn try_respond(call: &PublicCall, request: &OcspRequest) -> Result<Option<
     let (statuses, now) = find_statuses(scope, &signer, &config, request).await?;
     let lifetime_s = config.ocsp_expiry_s().min(RESPONSE_LIFETIME_MAX_S);
     let responder = responder(call, &signer, now, lifetime_s).await?;
-    let next_update = (lifetime_s > 0).then_some(now + lifetime_s);
+    let is_unconfirmed =
+        history::is_recorded(scope.app) && history::unconfirmed_import_ms(&signer, &config).is_some();
+    let is_in_doubt =
+        statuses.contains(&OcspStatus::Unknown) || (is_unconfirmed && statuses.contains(&OcspStatus::Good));
+    let limits_s = [
+        (lifetime_s > 0).then_some(lifetime_s),
+        is_in_doubt.then_some(DOUBT_LIFETIME_S),
+    ];
+    let next_update = limits_s.into_iter().flatten().min().map(|limit_s| now + limit_s);
     let response = responder.respond(request, &statuses, now, next_update);
     response.map(Some).map_err(key_error)
 }
@@ -149,6 +164,7 @@ async fn find_statuses(
 ) -> Result<(Vec<OcspStatus>, i64), OperationError> {
     let snapshot = scope.certificates().snapshot().await?;
     let (list, mut statuses) = (lists::spec(signer, config), Vec::new());
+    let now = ms_to_seconds(snapshot.now_ms());
     for query in &request.queries {
         if !query.is_for(&signer.certificate) {
             statuses.push(OcspStatus::Unknown);
@@ -160,12 +176,12 @@ async fn find_statuses(
                     revoked_at: ms_to_seconds(revocation.revoked_ms),
                 },
                 SerialStatus::Good => OcspStatus::Good,
-                SerialStatus::NotStored if config.has_unstored_certificates => OcspStatus::Good,
+                SerialStatus::NotStored if config.has_unstored_at(now) => OcspStatus::Good,
                 SerialStatus::NotStored | SerialStatus::MayBeRevoked => OcspStatus::Unknown,
             },
         );
     }
-    Ok((statuses, ms_to_seconds(snapshot.now_ms())))
+    Ok((statuses, now))
 }
 
 /// This node's responder for an issuer. Concurrent requests wait for one certification.
@@ -183,7 +199,13 @@ async fn responder(
         return Ok(responder.clone());
     }
     let not_after = responder_not_after(now, lifetime_s);
-    let pending = PendingResponder::new(&signer.certificate, algorithm, now - CLOCK_SKEW_S, not_after);
+    let pending = PendingResponder::in_chain(
+        &signer.certificate,
+        &signer.chain(),
+        algorithm,
+        now - CLOCK_SKEW_S,
+        not_after,
+    );
     let pending = pending.map_err(key_error)?;
     let detail = format!(
         "OCSP responder {} of issuer {} certified; expires {}",
