@@ -121,6 +121,37 @@ fn a_lease_ends_with_the_last_team_that_grants_it(cluster: &TestCluster, root: &
         assert!(printed(cli(&format!("team {removal}"))).contains(text(&lease["lease_id"])));
         assert!(!exists());
     }
+
+    printed(cli(&format!("team create a --use {path} --user kim")));
+    let obtain = || printed_json(command(cluster, token, &format!("api read {path}")));
+    let lease = obtain();
+    let id = text(&lease["lease_id"]);
+    printed(cli("team update a --user kim --until 10m"));
+    let lookup = printed_json(cli(&format!("api write sys/leases/lookup lease_id={id}")));
+    let renewal = printed_json(cli(&format!("api write sys/leases/renew lease_id={id}")));
+    for ttl in [
+        &lookup["data"]["ttl"],
+        &renewal["lease_duration"],
+        &obtain()["lease_duration"],
+    ] {
+        assert!(
+            ttl.as_u64().is_some_and(|ttl| (300..=605).contains(&ttl)),
+            "{ttl}"
+        );
+    }
+    printed(cli("team delete a --yes"));
+
+    // As after a crash, the access ends without a sweep.
+    printed(cli("team create a --read web/ --user kim"));
+    printed(cli(&format!("team create b --use {path} --user kim")));
+    let lease = obtain();
+    printed(cli("api delete identity/group/name/team-b"));
+    assert!(
+        printed_json(cli("team update a"))["warnings"]
+            .to_string()
+            .contains(text(&lease["lease_id"]))
+    );
+    printed(cli("team delete b --yes"));
 }
 
 #[tokio::test]

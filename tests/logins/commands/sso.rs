@@ -104,6 +104,14 @@ async fn a_directory_is_set_up_changed_and_removed() {
         alice.assert_fails(script, code, part).await;
     }
     bob.text("echo bob-password | conclave login").await;
+    administrator
+        .text("conclave sso ldap setup --admin-user bob")
+        .await;
+    assert_contains(bob.text("conclave sso ldap show").await, &["bob"]);
+    administrator
+        .text("conclave sso ldap setup --no-admin-user")
+        .await;
+    bob.assert_fails("conclave sso ldap show", 4, "denied").await;
 
     administrator
         .text("conclave api write sys/remount from=auth/ldap to=auth/staff")

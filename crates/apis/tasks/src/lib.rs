@@ -15,7 +15,7 @@
 //! | `error` | why a task failed, and what it had done by then |
 //! | `permissions` | checks all permissions before the first change |
 //!
-//! May depend on `conclave-proto`, `conclave-types` and `conclave-vault-client`, never on an API or on the service layer.
+//! May depend on `conclave-proto`, `conclave-types`, `conclave-x509` and `conclave-vault-client`, never on an API or on the service layer.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 

@@ -176,7 +176,18 @@ async fn shown_access_and_changes_come_from_the_merged_policies() {
             (&json!(method), &json!(false))
         );
     }
-    assert_contains(&fixture.run("group delete apps --yes").await, "widens access");
+    let output = fixture.run("group delete apps --yes").await;
+    assert_eq!(output.matches("widens access").count(), 1, "{output}");
+    issuer.log_in(&fixture, "bob", &["orders"]).await;
+    let output = fixture
+        .run("group create orders --external orders --auth-mount oidc --policy extra")
+        .await;
+    assert_contains(&output, "bob@example.org gained:");
+    let report = fixture.json("policy delete extra --yes").await;
+    assert_eq!(
+        operations(&change_of(&report, "bob@example.org")["loses"], "eu/kv//web/"),
+        "read"
+    );
 
     fixture.run("app update web --read one/").await;
     assert_contains(&fixture.run("app check web").await, "Check passed");

@@ -12,6 +12,7 @@ async fn members_are_as_shown_and_can_always_be_removed() {
     named_members_are_followed(&fixture, &issuer).await;
     edits_block_no_removal(&fixture, &issuer).await;
     certificates_are_listed(&fixture, &issuer).await;
+    edits_block_no_removal_of_administrators(&fixture, &issuer).await;
 }
 
 async fn entity_id(caller: &Vault) -> String {
@@ -178,6 +179,11 @@ async fn edits_block_no_removal(fixture: &Fixture, issuer: &Issuer) {
             .fail(&format!("{kind} update c --read more/"), 5, "edited outside")
             .await;
     }
+    fixture.run("team change c --revoke payments/dev/").await;
+    fixture
+        .run("team update c --revoke payments/dev/ --if-exists")
+        .await;
+    fixture.fail("team update c", 5, "edited outside").await;
     assert_contains(&fixture.run("team show c").await, "added by hand");
     fixture.run("team update c --remove-user eve@example.org").await;
     assert!(readable(&eve).await.is_empty());
@@ -242,4 +248,43 @@ async fn certificates_are_listed(fixture: &Fixture, issuer: &Issuer) {
         "{output}"
     );
     assert_contains(&fixture.run("team delete d --yes").await, "two.example.com");
+}
+
+async fn edits_block_no_removal_of_administrators(fixture: &Fixture, issuer: &Issuer) {
+    let (root, role, group) = (
+        &fixture.root,
+        "auth/oidc/role/sso",
+        "identity/group/name/sso-admin",
+    );
+    let (kim, lee) = (
+        issuer.log_in(fixture, "kim", &["platform"]).await,
+        issuer.log_in(fixture, "lee", &[]).await,
+    );
+    fixture
+        .run("sso setup --admin-group platform --admin-group ops --admin-user lee@example.org")
+        .await;
+    fixture
+        .run(&format!("api write {role} role_type=oidc token_ttl=600"))
+        .await;
+    root.post(group, json!({"policies": ["sso-admin", "mine"]}))
+        .await
+        .expect(204);
+    let policy = root.get("sys/policies/acl/sso-admin").await.json();
+    let text = policy["data"]["policy"].as_str().expect("a text");
+    root.write_policy("sso-admin", &format!("{text}# mine\n")).await;
+    for addition in ["--admin-group new", "--no-admin-user --name-claim name"] {
+        fixture
+            .fail(&format!("sso setup {addition}"), 5, "edited outside")
+            .await;
+    }
+    for (removal, person) in [("--no-admin-user", &lee), ("--admin-group ops", &kim)] {
+        person.get("sys/auth").await.expect(200);
+        fixture.run(&format!("sso setup {removal}")).await;
+        person.get("sys/auth").await.expect(403);
+    }
+    assert_eq!(root.get(role).await.json()["data"]["token_ttl"], 600);
+    fixture.run("sso delete --yes").await;
+    for path in [role, group, "sys/policies/acl/sso-admin"] {
+        root.get(path).await.expect(404);
+    }
 }

@@ -130,7 +130,12 @@ async fn read_access_that_overrides_write_access_is_reported() {
         .await;
     assert_contains(&output, "an administrator who is in team oncall can only read");
     assert_contains(&fixture.run(ADD).await, overlap);
-    assert_contains(&fixture.run("team change oncall --read shared/").await, overlap);
+    assert!(
+        !fixture
+            .run("team change oncall --read shared/")
+            .await
+            .contains(overlap)
+    );
     fixture.run_as(&ada, put, 4).await;
     let output = fixture.run("team change payments --write payments/prod/").await;
     assert!(!output.contains("can only read"), "{output}");

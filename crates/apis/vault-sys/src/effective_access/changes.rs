@@ -131,6 +131,9 @@ pub(super) async fn evaluate(
     groups.extend(group_versions.as_ref().map(|[old, _]| old.clone()));
     let mut groups = evaluator.groups_around(&logins, groups);
     let before = evaluator.index(&groups);
+    let adds_groups = group_versions
+        .as_ref()
+        .is_some_and(|[old, new]| !new.groups.is_subset(&old.groups));
     let (mut ending_ids, mut ended_group) = (BTreeSet::<String>::new(), None);
     if let Some([old, new]) = group_versions {
         let new_ends = new
@@ -177,9 +180,15 @@ pub(super) async fn evaluate(
         }
     }
     if let (Some(change), Some(policy)) = (&query.policy, &new_policy) {
-        let outcome = overlaps::find(evaluator, policy, &change.compare_with, &mut result.overlaps)
-            .boxed()
-            .await;
+        let outcome = overlaps::find(
+            evaluator,
+            policy,
+            &change.compare_with,
+            adds_groups,
+            &mut result.overlaps,
+        )
+        .boxed()
+        .await;
         evaluator.tolerate(
             "Which other teams narrow this access, or are narrowed by it",
             outcome,

@@ -1,5 +1,5 @@
 //! Finds the policies that narrow a new one, or that it narrows. A provider can put anyone into two teams at any time, so
-//! this does not depend on today's members. What the stored policy already narrows in the same way is left out.
+//! this does not depend on today's members.
 
 use super::{
     Unknown,
@@ -16,11 +16,13 @@ use std::collections::BTreeSet;
 const OVERLAPS_MAX: usize = 50;
 const POLICIES_PER_YIELD: usize = 64;
 
-/// Compares with the policies whose names have one of these prefixes. They are in memory, and already parsed.
+/// Compares with the policies whose names have one of these prefixes. They are in memory, and already parsed. An overlap
+/// that the stored policy has too is left out, unless the change gives the policy to further groups.
 pub(super) async fn find(
     evaluator: &Evaluator<'_>,
     new_policy: &NewPolicy,
     prefixes: &[String],
+    adds_groups: bool,
     overlaps: &mut Vec<PolicyOverlap>,
 ) -> Result<(), Unknown> {
     let (namespace, own_name) = (&evaluator.call.address.namespace.path, new_policy.0.as_str());
@@ -57,8 +59,10 @@ pub(super) async fn find(
     for [narrowing, narrowed] in pairs {
         require(overlaps.len() < OVERLAPS_MAX, "there are more than can be listed")?;
         let mut rows = narrowed_rows(evaluator, [narrowing, narrowed], Some(new_policy)).await?;
-        let old_rows = narrowed_rows(evaluator, [narrowing, narrowed], None).await?;
-        rows.retain(|row| !old_rows.contains(row));
+        if !adds_groups {
+            let old_rows = narrowed_rows(evaluator, [narrowing, narrowed], None).await?;
+            rows.retain(|row| !old_rows.contains(row));
+        }
         if !rows.is_empty() {
             overlaps.push(PolicyOverlap {
                 narrowing: narrowing.to_owned(),

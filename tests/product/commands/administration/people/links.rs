@@ -89,12 +89,20 @@ async fn linked_logins_share_access_and_are_offboarded_together() {
     second.fields("web/db").await;
 
     // What a login read while it was linked stays on its checklist.
-    cli.succeed("user unlink ada auth/second/ada --yes");
+    cli.expect(
+        "user unlink ada auth/second/ada --yes",
+        0,
+        &["login ada at auth/second/ lost:\n  web/"],
+    );
     assert!(!works(&second).await && !works(&ada).await);
     let (second, second_id) = second_login(&root).await;
     second.get("secret/data/web/db").await.expect(403);
     let result = cli.json(&format!("user offboard {second_id} --dry-run"));
     assert_eq!(column(&result["rotate"], "path"), ["secret/web/db"]);
+    assert_eq!(
+        result["other_exposure_identities"],
+        json!([format!("entity:{id}")])
+    );
     cli.expect(
         &format!("user unlink {id} auth/userpass/ada --yes"),
         5,
@@ -121,7 +129,7 @@ async fn linked_logins_share_access_and_are_offboarded_together() {
         column(&result["rotate"], "path"),
         ["secret/hr/pay", "secret/web/db"]
     );
-    assert_eq!(column(&result["remaining"], "name"), [certificate]);
+    assert_eq!(result["remaining"], json!([]));
     cli.succeed(&format!("user unlink ada {certificate} --yes"));
 
     assert_tokens_and_links_are_named(&cli, &root).await;

@@ -1,5 +1,6 @@
 //! `conclave user` and `share`, and their tasks.
 
+mod certificates;
 mod directory;
 mod last_administrator;
 mod links;
