@@ -57,7 +57,7 @@ impl CertificateProblem {
         let (cause, advice) = match ca {
             Some(ca) => (
                 format!(", with its CA {ca:?}"),
-                "Replace that CA first, as the manual's page on rotating keys describes.",
+                "Replace that CA first, as \"Replace the CAs\" in the manual describes.",
             ),
             None => (String::new(), "Renew the certificate, and reload the node."),
         };

@@ -65,7 +65,7 @@ pub(crate) fn problems(health: &CertificateHealth) -> Vec<CertificateProblem> {
                 part.without_successor_count = status.without_successor_count;
             },
             format!(
-                "Renew them, or revoke those that are no longer used. {} shows who requested them.",
+                "Renew them, or revoke those that are no longer used (an expired one by --serial and --issuer). {} shows who requested them.",
                 command(&certificate.engine, arguments, &certificate.mount)
             ),
         );

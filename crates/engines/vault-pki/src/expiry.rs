@@ -33,7 +33,7 @@ pub(crate) async fn describe(
 ) -> Result<MountDescription, OperationError> {
     let (path, now_ms) = (mount.namespace.path_of(&mount.path), expiry_clock_ms(app));
     let (registry, home) = (app.operations.registry(), &mount.namespace.home);
-    let pick = |name: &str, role: Arc<Role>| Some((name.to_owned(), role));
+    let pick = |name: &str, role: Arc<Role>| Some((name.split_once('/')?.1.to_owned(), role));
     let page = registry.page::<Role, _>(
         home,
         &mount.mount.accessor,

@@ -49,10 +49,7 @@ const MANUAL_ITEMS: [(&str, &str); 12] = [
         "on Kubernetes, a NetworkPolicy lets only Prometheus reach the metrics port",
     ),
     ("alerts", "the alerts reach a person"),
-    (
-        "certificates",
-        "the expiry of client and CA certificates is tracked",
-    ),
+    ("certificates", "the expiry of client certificates is tracked"),
 ];
 
 /// What an item lacks.

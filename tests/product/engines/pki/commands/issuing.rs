@@ -198,8 +198,7 @@ async fn after_a_restore_status_and_doctor_name_the_commands_that_complete_the_r
     let import = "pki revocation import FILE --mount pki --namespace root";
     let confirm = "pki revocation confirm --mount pki-root --namespace root";
     for printed in [fixture.run("status"), issuer_lines(&fixture)] {
-        assert_contains(&printed, import);
-        assert_contains(&printed, confirm);
+        assert_contains(&printed, "pki revocation settle FILE...");
     }
     assert_contains(&fixture.run("pki revocation status"), "may be missing");
     assert_contains(&fixture.run(&format!("pki show {serial}")), "may be missing");

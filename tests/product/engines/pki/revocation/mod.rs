@@ -2,6 +2,7 @@
 
 mod clients;
 mod crls;
+mod health;
 mod import;
 mod listener;
 mod monitoring;
