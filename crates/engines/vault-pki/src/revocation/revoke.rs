@@ -248,12 +248,17 @@ async fn revoke_requested(
     } else {
         KnownCertificate::presented(&snapshot, &authority, &pem).await?
     };
+    // Naming the issuer also revokes an expired certificate, which ends the alert that it was not renewed.
+    let names_issuer = private_key.is_none() && !text(fields, &ISSUER_REF)?.is_empty();
     if let Some(private_key) = private_key {
         check_possession(&known.certificate, private_key).await?;
     }
     check_is_no_issuer(&authority, known.certificate.serial_number, &known.summary.list)?;
     let CertificateSummary { serial, list, .. } = &known.summary;
-    if known.summary.not_after_ms < snapshot.now_ms() && snapshot.revocation(list, serial)?.is_none() {
+    if !names_issuer
+        && known.summary.not_after_ms < snapshot.now_ms()
+        && snapshot.revocation(list, serial)?.is_none()
+    {
         warnings.push(format!(
             "certificate with serial {serial} already expired; refusing to add to CRL"
         ));
