@@ -107,7 +107,7 @@ const ACCOUNT_ROUTES: [&str; 5] = [
 ];
 
 /// The routes of an SSH mount that Vault lacks.
-const SSH_ROUTES: [&str; 13] = [
+const SSH_ROUTES: [&str; 14] = [
     // A `deny` on `config/ca` covers them, which `ssh::issuers` tests.
     "config/issuers",
     "issuer/{}",
@@ -124,6 +124,7 @@ const SSH_ROUTES: [&str; 13] = [
     "krl/import",
     "revocation-status",
     "revoke",
+    "revoke-key",
 ];
 
 /// The routes of a PKI mount that Vault's document lacks.

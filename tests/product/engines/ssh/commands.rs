@@ -1,6 +1,11 @@
 //! `conclave ssh`.
 
-use super::formats::{Certificate, krl_entries, sample_keys};
+use super::{
+    call,
+    formats::{Certificate, foreign_krl, krl_entries, sample_keys},
+    issuers::key_pair,
+    read, write_role,
+};
 use conclave_testkit::{TestCluster, programs::assert_succeeded, vault::Vault};
 use serde_json::json;
 use std::{
@@ -205,7 +210,7 @@ async fn setup_splits_and_trims_lists() {
         "--extension",
         "x@a.test, y@a.test",
     ]);
-    let role = super::read(&root, "roles/user").await;
+    let role = read(&root, "roles/user").await;
     assert_eq!([&role["allowed_users"], &role["default_user"]], ["a,b", "a"]);
     assert_eq!(
         role["default_extensions"],
@@ -213,7 +218,72 @@ async fn setup_splits_and_trims_lists() {
     );
     cluster.succeed(&["ssh", "setup", "--domain", "a.test, b.test"]);
     assert_eq!(
-        super::read(&root, "roles/host").await["allowed_domains"],
+        read(&root, "roles/host").await["allowed_domains"],
         "a.test,b.test"
+    );
+}
+
+#[tokio::test]
+async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
+    let station = Workstation::start().await;
+    let root = Vault::root(&station.cluster);
+    station.succeed("setup");
+    write_role(&root, json!({})).await;
+    let pairs = [
+        key_pair(&root, "ed25519", 0).await,
+        key_pair(&root, "ec", 0).await,
+    ];
+    let keys = pairs
+        .each_ref()
+        .map(|pair| pair["public_key"].as_str().expect("a key"));
+    let is_incomplete = async || read(&root, "revocation-status").await["may_be_missing"] == true;
+    station.write("ca", pairs[0]["private_key"].as_str().expect("a key"));
+    station.fail("issuer import a ca", 2, "--krl");
+    station.fail("issuer import a ca --nothing-revoked", 5, "ca.pub");
+    station.write("ca.pub", keys[0]);
+    station.write("old", &foreign_krl(&keys)[..60]);
+    station.fail("issuer import a ca --krl old", 5, "truncated");
+    root.get("ssh/issuer/a").await.expect(404);
+    station.write("old", foreign_krl(&keys));
+    for _ in 0..2 {
+        assert!(
+            station
+                .succeed("issuer import a ca --krl old")
+                .contains("Revocations: 4.")
+        );
+    }
+    assert!(!is_incomplete().await);
+
+    call(&root, "issuers/import/b", pairs[1].clone()).await;
+    call(&root, "krl/confirm", json!({"only": "restore"})).await;
+    call(&root, "krl/confirm", json!({"issuer_ref": "a"})).await;
+    assert!(is_incomplete().await);
+    station.fail("revoke --serial 42 --issuer a --yes", 5, "0x2a");
+    station.succeed("revoke --serial 0x2a --issuer a --yes");
+    station.fail("revoke --serial 0x2a --yes", 5, "--issuer");
+    station.succeed("revoke --serial 0x2a --issuer b --yes");
+    station.succeed("krl new");
+    let expected = keys.map(|key| ["1", "a", "2a"].map(|serial| (key.to_owned(), serial.to_owned())));
+    assert_eq!(
+        krl_entries(&station.read("new")),
+        expected.into_iter().flatten().collect()
+    );
+    station.succeed("revocation import old");
+    assert!(!is_incomplete().await);
+
+    station.succeed("issuer import a ca --nothing-revoked --mount other");
+    station.succeed("setup --user ada --mount other");
+    station.write("key.pub", &sample_keys()[0]);
+    station.succeed("sign key --mount other");
+    let serial = station.certificate("key-cert.pub").serial;
+    assert!(
+        station
+            .succeed(&format!("revoke --serial {serial} --yes"))
+            .contains("in other/.")
+    );
+    assert!(
+        station
+            .succeed("revoke key-cert.pub --yes")
+            .contains("in ssh/ and other/.")
     );
 }

@@ -114,24 +114,51 @@ impl Certificate {
         }
     }
 
+    /// The entry of its issuer's key in a KRL.
+    pub(super) fn issuer_entry(&self) -> (String, String) {
+        (self.issuer_key.clone(), String::new())
+    }
+
     /// Its entry in a KRL.
     pub(super) fn entry(&self) -> (String, String) {
         (self.issuer_key.clone(), self.serial.clone())
     }
 }
 
-/// The issuer's key and the serial number of each certificate in a KRL.
+/// The issuer's key and the serial number of each certificate in a KRL, and each revoked key without a number.
 pub(super) fn krl_entries(krl: &[u8]) -> BTreeSet<(String, String)> {
     let mut reader = Reader(&krl.strip_prefix(b"SSHKRL\n\0").expect("a KRL")[28..]);
     let (_reserved, _comment) = (reader.string(), reader.string());
     let sections = reader.all(|reader| {
-        assert_eq!(reader.number(1), 1);
-        let mut section = Reader(reader.string());
+        let (kind, mut section) = (reader.number(1), Reader(reader.string()));
+        if kind == 2 {
+            return section.all(|keys| (line_of(keys.string()), String::new()));
+        }
+        assert_eq!(kind, 1);
         let (issuer_key, _reserved) = (line_of(section.string()), section.string());
         assert_eq!(section.number(1), 0x20);
         Reader(section.string()).all(|serials| (issuer_key.clone(), format!("{:x}", serials.number(8))))
     });
     sections.into_iter().flatten().collect()
+}
+
+/// A KRL as `ssh-keygen` writes it, with a bitmap of the serial numbers 1 and 10 for each CA.
+pub(super) fn foreign_krl(issuer_keys: &[&str]) -> Vec<u8> {
+    let string = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes()[..], bytes].concat();
+    let mut krl = [&b"SSHKRL\n\0\0\0\0\x01"[..], &[0; 32]].concat();
+    for line in issuer_keys {
+        let key = STANDARD.decode(line.split_whitespace().nth(1).expect("two words"));
+        let bitmap = [1_u64.to_be_bytes().to_vec(), string(&[2, 1])].concat();
+        let section = [
+            string(&key.expect("base64")),
+            string(&[]),
+            vec![0x22],
+            string(&bitmap),
+        ];
+        krl.push(1);
+        krl.extend(string(&section.concat()));
+    }
+    krl
 }
 
 struct Reader<'a>(&'a [u8]);

@@ -7,7 +7,7 @@ use conclave_testkit::{setec::send, vault::Vault};
 use serde_json::{Value, json};
 
 /// A new key pair, as the fields that import it.
-async fn key_pair(root: &Vault, key_type: &str, key_bits: u32) -> Value {
+pub(super) async fn key_pair(root: &Vault, key_type: &str, key_bits: u32) -> Value {
     let issued = call(
         root,
         "issue/r",

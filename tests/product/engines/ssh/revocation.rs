@@ -2,11 +2,11 @@
 
 use super::{
     assert_rejected, call, fetch,
-    formats::{Certificate, krl_entries},
-    inventory, read, sign, start, with_key,
+    formats::{Certificate, foreign_krl, krl_entries, sample_keys},
+    inventory, read, sign, start, with_key, write_role,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_testkit::{TestCluster, setec::send, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::send, vault::Vault};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
 
@@ -84,11 +84,12 @@ async fn the_krl_has_every_revocation_also_of_a_deleted_issuer() {
     call(&root, "revoke", json!({"certificate": third.line})).await;
     let of_new_issuer = sign(&root, json!({})).await;
     revoke(&root, &of_new_issuer).await;
-    let all = [&first, &second, &third, &of_new_issuer];
+    let mut all = BTreeSet::from([&first, &second, &third, &of_new_issuer].map(Certificate::entry));
+    all.insert(first.issuer_entry());
 
     let audit_entries = || cluster.succeed(&["audit", "list"]).lines().count();
     let counts = [audit_entries(), audit_entries()];
-    assert_krl_has(&root, &all).await;
+    assert_eq!(krl_entries(&fetch(&root, "krl").await.expect(200).body), all);
     fetch(&root, "public_keys").await.expect(200);
     assert_eq!(audit_entries() - counts[1], counts[1] - counts[0]);
 
@@ -99,7 +100,7 @@ async fn the_krl_has_every_revocation_also_of_a_deleted_issuer() {
         .restore_mount("ssh")
         .await
         .expect("the mount is restored");
-    assert_krl_has(&root, &all).await;
+    assert_eq!(krl_entries(&fetch(&root, "krl").await.expect(200).body), all);
 }
 
 #[tokio::test]
@@ -186,7 +187,7 @@ async fn a_certificate_from_elsewhere_is_revoked_only_for_a_known_issuer() {
     ] {
         assert_rejected(&root, "revoke", request, message).await;
     }
-    call(&root, "issuers/import/vault", pair).await;
+    call(&root, "issuers/import/vault", pair.clone()).await;
     call(&root, "revoke", json!({"certificate": first.line})).await;
     call(
         &root,
@@ -197,6 +198,10 @@ async fn a_certificate_from_elsewhere_is_revoked_only_for_a_known_issuer() {
     let wrong_issuer = json!({"serial_number": second.serial, "issuer_ref": "default"});
     assert_rejected(&root, "revoke", wrong_issuer, "another issuer").await;
     assert_krl_has(&root, &[&first, &second]).await;
+    root.delete("ssh/issuer/vault").await.expect(204);
+    assert!(krl_entries(&fetch(&root, "krl").await.body).contains(&first.issuer_entry()));
+    call(&root, "issuers/import/vault", pair).await;
+    assert_krl_has(&root, &[&first, &second]).await;
 
     let other_krl = send(root.without_token("GET", "other/krl"))
         .await
@@ -205,8 +210,14 @@ async fn a_certificate_from_elsewhere_is_revoked_only_for_a_known_issuer() {
     assert_rejected(
         &root,
         "krl/import",
-        json!({"krl": STANDARD.encode(other_krl)}),
+        json!({"krl": STANDARD.encode(&other_krl)}),
         "did not publish",
+    )
+    .await;
+    call(
+        &root,
+        "krl/import",
+        json!({"krl": STANDARD.encode(other_krl), "external": true}),
     )
     .await;
 }
@@ -239,7 +250,7 @@ async fn after_a_restore_the_krl_waits_for_an_import_or_a_confirmation() {
             .text()
             .contains("revocation import")
     );
-    assert!(cluster.succeed(&["status"]).contains("ssh revocation import"));
+    assert!(cluster.succeed(&["status"]).contains("revocation settle"));
     assert_eq!(
         cluster
             .run(&["ssh", "krl", &file, "--timeout", "1s"])
@@ -261,4 +272,98 @@ async fn after_a_restore_the_krl_waits_for_an_import_or_a_confirmation() {
     fetch(&root, "krl").await.expect(503);
     cluster.succeed(&["ssh", "revocations", "confirm", "--yes"]);
     assert_krl_has(&root, &[&early]).await;
+}
+
+#[tokio::test]
+async fn a_deleted_issuer_stays_out_after_a_restore() {
+    let (mut cluster, root) = start().await;
+    let leaked = sign(&root, json!({})).await;
+    let next = call(&root, "issuers/import/next", json!({"key_type": "ed25519"})).await;
+    let backup = cluster.path().join("ssh.backup").display().to_string();
+    cluster.succeed(&["backup", "-o", &backup]);
+    root.delete("ssh/issuer/default").await.expect(204);
+    assert_eq!(inventory(&root, "", "state").await, ["revoked"]);
+    let published = fetch(&root, "krl").await.expect(200).body;
+
+    let root = restore(&mut cluster, &backup).await;
+    // Neither says anything about the restore.
+    call(
+        &root,
+        "krl/import",
+        json!({"krl": STANDARD.encode(foreign_krl(&[]))}),
+    )
+    .await;
+    call(&root, "krl/confirm", json!({"issuer_ref": "next"})).await;
+    fetch(&root, "public_keys").await.expect(503);
+    for added in [1, 0] {
+        let outcome = call(&root, "krl/import", json!({"krl": STANDARD.encode(&published)})).await;
+        assert_eq!(outcome["added"], added);
+    }
+    assert_eq!(next["public_key"], fetch(&root, "public_keys").await.text());
+    fetch(&root, "public_key").await.expect(404);
+    assert_eq!(
+        Vec::from_iter(krl_entries(&fetch(&root, "krl").await.body)),
+        [leaked.issuer_entry()]
+    );
+    assert_rejected(&root, "sign/r", with_key(json!({})), "is revoked").await;
+    call(&root, "config/issuers", json!({"default": "next"})).await;
+    sign(&root, json!({})).await;
+    assert_eq!(inventory(&root, "issuer_ref=next", "state").await, ["valid"]);
+}
+
+#[tokio::test]
+async fn a_revoked_key_or_key_id_loses_its_certificates_and_gets_no_more() {
+    let (_cluster, root) = start().await;
+    write_role(&root, json!({"allow_user_key_ids": true})).await;
+    let other = call(&root, "issuers/import/other", json!({"key_type": "ed25519"})).await;
+    assert_rejected(
+        &root,
+        "revoke-key",
+        json!({"public_key": other["public_key"]}),
+        "issuer destroy",
+    )
+    .await;
+    call(
+        &root,
+        "revoke-key",
+        json!({"key_id": "kept", "issuer_ref": "other"}),
+    )
+    .await;
+    let kept = sign(&root, json!({"key_id": "kept"})).await;
+    for request in [
+        json!({"public_key": sample_keys()[5]}),
+        json!({"key_id": "ada@example.com"}),
+    ] {
+        sign(&root, request.clone()).await;
+        assert_eq!(
+            call(&root, "revoke-key", request.clone()).await["revoked_certificates"],
+            1
+        );
+        assert_rejected(&root, "sign/r", with_key(request), "is revoked").await;
+    }
+    assert_eq!(
+        inventory(&root, "state=valid", "serial_number").await,
+        [kept.serial]
+    );
+    let krl = STANDARD.encode(fetch(&root, "krl").await.expect(200).body);
+    let outcome = call(&root, "krl/import", json!({ "krl": krl })).await;
+    assert_eq!([&outcome["entries"], &outcome["added"]], [5, 0]);
+}
+
+#[tokio::test]
+async fn a_role_can_have_its_short_lived_certificates_reported() {
+    let (cluster, root) = start().await;
+    let role = json!({"allow_host_certificates": true, "allowed_domains": "*", "not_before_duration": "1d", "expiry_warning": "2h"});
+    write_role(&root, role).await;
+    sign(
+        &root,
+        json!({"cert_type": "host", "valid_principals": "a.test", "ttl": "1h"}),
+    )
+    .await;
+    eventually("it is reported", TIMEOUT, async || {
+        let health = cluster.client().certificate_health().await.expect("a status");
+        let count = health.status.without_successor.len();
+        (count == 1).then_some(()).ok_or(count.to_string())
+    })
+    .await;
 }

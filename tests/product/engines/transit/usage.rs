@@ -239,3 +239,32 @@ async fn retiring_a_version_warns_and_names_callers_only_to_readers_of_the_usage
         "{deletion}"
     );
 }
+
+#[tokio::test]
+async fn exports_are_uses_and_child_tokens_are_named_after_their_creator() {
+    let settings = json!({"exportable": true, "allow_plaintext_backup": true});
+    let (_cluster, root) = start(&[("disk", settings)]).await;
+    call(&root, "keys/disk/rotate", json!({})).await;
+    read(&root, "backup/disk").await;
+    root.write_policy("ci", r#"path "*" { capabilities = ["read", "update"] }"#)
+        .await;
+    root.post("auth/token/roles/ci", json!({})).await.expect(204);
+    let response = root
+        .post("auth/token/create/ci", json!({"policies": ["ci"]}))
+        .await;
+    let pipeline = root.with(text(&response.expect(200).json()["auth"]["client_token"]));
+    for parameters in [json!({}), json!({"display_name": "job"})] {
+        for _ in 0..2 {
+            let (child, _) = pipeline.create_token(parameters.clone()).await;
+            read(&child, "export/encryption-key/disk/1").await;
+        }
+    }
+    let usage = read(&root, "keys/disk/usage").await;
+    assert_eq!(usage["versions"][0]["state"], "unused", "{usage}");
+    let callers = usage["versions"][1]["callers"].as_array().expect("a list");
+    let names: Vec<&str> = callers.iter().map(|caller| text(&caller["caller"])).collect();
+    assert_eq!(names, ["token:token-job via role:ci", "role:ci"]);
+    let retire = json!({"min_decryption_version": 2, "dry_run": true});
+    let expected = ["version 1 is in use: its last use was export by "];
+    assert_starts(&warnings(&root, "keys/disk/config", retire).await, &expected);
+}

@@ -11,6 +11,8 @@ mod key_limits;
 mod maps;
 mod role;
 mod terms;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use role::Role;
 pub(crate) use terms::{REQUEST_FIELDS, Requester, Terms};

@@ -1,7 +1,8 @@
 //! A real `sshd` on loopback, and `ssh` and `ssh-keygen`, with their own files in a temporary directory.
 
 use super::lab::{Lab, assert_fails, require, succeed};
-use conclave_testkit::{TIMEOUT, eventually, loopback::unique_address};
+use crate::replication::standby::start_with_standby;
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, loopback::unique_address};
 use serde_json::{Value, json};
 use std::{
     fs::{self, Permissions},
@@ -24,9 +25,13 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
+        Self::set_up(Lab::without_mounts(&[("ssh/sign/+", "update")]).await)
+    }
+
+    fn set_up(lab: Lab) -> Self {
         let sshd = require("openssh");
         let site = Self {
-            lab: Lab::without_mounts(&[("ssh/sign/+", "update")]).await,
+            lab,
             programs: sshd.parent().expect("a directory").to_owned(),
             address: unique_address(),
         };
@@ -135,6 +140,24 @@ impl Site {
     #[track_caller]
     fn assert_denied(&self, key: &str) {
         self.assert_connection(key, "Permission denied (publickey)");
+    }
+
+    /// Refreshes the host's files once, and connects with each key.
+    #[track_caller]
+    fn assert_logins(&self, accepted: &[&str], denied: &[&str]) {
+        self.refresh();
+        accepted.iter().for_each(|key| self.assert_accepted(key));
+        denied.iter().for_each(|key| self.assert_denied(key));
+    }
+
+    /// Whether `ssh-keygen` finds a key's certificate in a KRL.
+    fn is_revoked(&self, krl: &str, key: &str) -> bool {
+        let output = self
+            .keygen(&format!("-Q -f {krl} {key}-cert.pub"))
+            .output()
+            .expect("it runs");
+        assert!(output.stderr.is_empty(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).contains("REVOKED")
     }
 
     async fn post(&self, path: &str, body: Value) -> Value {
@@ -263,14 +286,144 @@ async fn every_type_and_format_of_key_is_interchangeable_with_openssh() {
         // It verifies the signature.
         succeed(&mut site.keygen(&format!("-L -f sample{number}-cert.pub")));
     }
-    succeed(&mut site.keygen("-s ca0 -I unnumbered user0.pub"));
-    let mut revoke = site.lab.cluster.command();
-    revoke
-        .args(["ssh", "revoke", "--yes"])
-        .arg(site.lab.path("user0-cert.pub"));
-    assert_fails(&mut revoke, "no serial number");
     succeed(&mut site.keygen("-p -N passphrase -f ca0"));
     let import = json!({"private_key": site.lab.read("ca0"), "public_key": site.lab.read("ca0.pub")});
     let response = site.lab.root().post("ssh/issuers/import", import).await;
     assert!(response.expect(400).text().contains("remove the passphrase"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "it installs OpenSSH: make clients"]
+async fn sshd_stays_right_through_two_rotations_and_a_failover() {
+    let mut site = Site::set_up(Lab {
+        cluster: start_with_standby(TestCluster::builder().nodes(2)).await,
+        node: 0,
+        token: String::new(),
+        directory: tempfile::tempdir().expect("a temporary directory"),
+    });
+    let enroll = |site: &Site, key: &str| {
+        site.generate_key(key, "-t ed25519");
+        site.administer(&format!("sign {key}"));
+    };
+    let sign_host = format!("sign host --host {HOST_NAME}");
+    site.post("issuer/default", json!({"issuer_name": "first"})).await;
+    site.generate_key("host", "-t ed25519");
+    site.administer(&sign_host);
+    let (mut sshd, mut denied) = (site.start_sshd().await, Vec::new());
+    // Each issuer has a user with its name.
+    enroll(&site, "first");
+    for (old, new, thief) in [("first", "second", "eve"), ("second", "third", "mallory")] {
+        enroll(&site, thief);
+        site.administer(&format!("issuer create {new}"));
+        site.assert_logins(&[old, thief], &denied);
+        site.administer(&format!("issuer use {new}"));
+        enroll(&site, new);
+        site.assert_accepted(new);
+        site.administer(&format!("revoke --yes {thief}-cert.pub"));
+        denied.push(thief);
+        site.administer(&sign_host);
+        sshd.kill().await.expect("sshd stops");
+        sshd = site.start_sshd().await;
+        site.assert_logins(&[old, new], &denied);
+        if new == "third" {
+            // The standby misses all that follows.
+            site.lab.cluster.wait_until_converged().await;
+            site.lab.cluster.kill(1).await;
+        }
+        site.administer(&format!("issuer destroy --yes {old}"));
+        denied.push(old);
+        site.assert_logins(&[new], &denied);
+    }
+    enroll(&site, "late");
+    enroll(&site, "stolen");
+    site.administer("revoke --yes stolen-cert.pub");
+    denied.push("stolen");
+    site.assert_logins(&["third", "late"], &denied);
+
+    let cluster = &mut site.lab.cluster;
+    cluster.kill(0).await;
+    let config = cluster.node(1).config.display().to_string();
+    cluster.succeed(&["cluster", "recover", "--yes", "--config", &config]);
+    cluster.restart(1).await;
+    for (verb, file) in [("ca-keys", "trusted"), ("krl", "revoked")] {
+        let mut command = site.lab.cluster.command_as(None);
+        command.args([
+            "ssh",
+            verb,
+            "--timeout",
+            "3s",
+            "--addresses",
+            &site.lab.cluster.api(1),
+        ]);
+        assert_fails(command.arg(site.lab.path(file)), "not published");
+    }
+    site.assert_accepted("third");
+    site.assert_denied("second");
+
+    // The first refresh is right, so a host is late by no more than its timer.
+    site.administer("revocation settle revoked");
+    enroll(&site, "new");
+    site.assert_logins(&["third", "late", "new"], &denied);
+    assert_eq!(site.lab.read("trusted").lines().count(), 1);
+    site.administer("revoke --yes late-cert.pub");
+    site.assert_logins(&["new"], &["late"]);
+}
+
+#[tokio::test]
+#[ignore = "it installs OpenSSH: make clients"]
+async fn an_imported_krl_revokes_the_same_certificates() {
+    let site = Site::start().await;
+    let revoked = [
+        ("bit", 3),
+        ("range", 5_000),
+        ("single", 900_000),
+        ("id", 0),
+        ("any", 0),
+        ("key", 0),
+        ("sha1", 0),
+        ("sha256", 0),
+    ];
+    let valid = [("gap", 4), ("unnumbered", 0), ("ada", 0), ("bob", 0), ("kept", 0)];
+    site.generate_key("ca", "-t ed25519");
+    for (key, serial) in revoked.iter().chain(&valid) {
+        site.generate_key(key, "-t ed25519");
+        succeed(&mut site.keygen(&format!("-s ca -I {key} -n {PRINCIPAL} -z {serial} {key}.pub")));
+    }
+    let keys =
+        ["key", "sha1", "sha256"].map(|form| format!("{form}: {}", site.lab.read(&format!("{form}.pub"))));
+    let serials = ["1", "3", "5", "12", "1000-100000", "900000"].map(|serial| format!("serial: {serial}\n"));
+    site.lab.write(
+        "entries",
+        &format!("{}{}id: id\n", keys.concat(), serials.concat()),
+    );
+    succeed(&mut site.keygen("-k -f old -s ca.pub entries"));
+    site.lab.write("entries", "id: any\n");
+    succeed(&mut site.keygen("-k -u -f old -s none entries"));
+    site.administer("issuer import legacy ca --krl old");
+    site.refresh();
+    for krl in ["old", "revoked"] {
+        assert_eq!(
+            revoked.map(|(key, _)| site.is_revoked(krl, key)),
+            [true; 8],
+            "{krl}"
+        );
+        assert_eq!(
+            valid.map(|(key, _)| site.is_revoked(krl, key)),
+            [false; 5],
+            "{krl}"
+        );
+    }
+    for target in [
+        "--serial 4 --issuer legacy",
+        "unnumbered-cert.pub",
+        "--key ada.pub",
+        "--key-id bob",
+    ] {
+        site.administer(&format!("revoke --yes {target}"));
+    }
+    site.refresh();
+    assert_eq!(
+        valid.map(|(key, _)| site.is_revoked("revoked", key)),
+        [true, true, true, true, false]
+    );
 }
