@@ -5,7 +5,7 @@ import { join } from "node:path";
 import type { Page } from "@playwright/test";
 import { firstLine, REPOSITORY } from "./support/cluster";
 import { startRewritingProxy } from "./support/proxy";
-import { choose, expect, expectAccessible, logIn, settle, test } from "./support/test";
+import { choose, chooseMethod, expect, expectAccessible, logIn, settle, test } from "./support/test";
 
 /** For a session or token that a test lets expire. It must outlast a page load, which takes seconds on a busy machine. */
 const SHORT_TTL_MS = 15_000;
@@ -199,7 +199,8 @@ test("a new cluster starts with the token method, and names a method that is not
   const cluster = await startCluster({ nodes: 1 });
   await page.goto(`${cluster.url}/ui/`);
   await expect(page.getByRole("radio", { name: "Token" })).toBeChecked();
-  await page.getByRole("radio", { name: "SSO" }).check();
+  await expect(page.getByRole("radio")).toHaveCount(1);
+  await chooseMethod(page, "SSO");
   await page.getByRole("button", { name: "Continue with SSO" }).click();
   await expect(page.getByRole("alert")).toContainText("No SSO login is enabled at auth/oidc/");
 
@@ -213,7 +214,7 @@ test("a new cluster starts with the token method, and names a method that is not
   await expect(command, "outside a development cluster").toBeVisible();
   await expect(page.getByRole("radio", { name: "Token" })).toBeChecked();
   await cluster.vault("sys/auth/userpass", { type: "userpass" });
-  await page.getByRole("radio", { name: "Password" }).check();
+  await chooseMethod(page, "Password");
   await page.getByLabel("Username").fill("ada");
   await page.getByRole("textbox", { name: "Password" }).fill("demo");
   await page.getByText("More options").click();

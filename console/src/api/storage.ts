@@ -8,6 +8,24 @@ export const EXPOSURE_KEY = "conclave.exposure";
 
 export const forgetExposure = (): void => localStorage.removeItem(EXPOSURE_KEY);
 
+/** The questions of offboardings that the user has ruled out, by person. The node does not store them. */
+const RULED_OUT_KEY = "conclave.ruled-out";
+
+export const ruledOut = (personId: string): string[] | undefined => readRecord<string[]>(RULED_OUT_KEY)[personId];
+
+export function storeRuledOut(personId: string, questionIds: string[] | undefined): void {
+  localStorage.setItem(RULED_OUT_KEY, JSON.stringify({ ...readRecord(RULED_OUT_KEY), [personId]: questionIds }));
+  forgetExposure();
+}
+
+export function readRecord<T>(key: string): Record<string, T | undefined> {
+  try {
+    return JSON.parse(localStorage.getItem(key) ?? "{}") ?? {};
+  } catch {
+    return {};
+  }
+}
+
 export interface StoredSession {
   secret: string;
   /** Whether the console's login created the token, and so renews it and revokes it at logout. */
@@ -18,6 +36,7 @@ export const storedSession = new Observable(read());
 
 export function storeSession(session: StoredSession | undefined): void {
   forgetExposure();
+  localStorage.removeItem(RULED_OUT_KEY);
   if (session) localStorage.setItem(KEY, JSON.stringify(session));
   else localStorage.removeItem(KEY);
   storedSession.set(session);

@@ -96,6 +96,23 @@ test("a CA in a namespace is set up, and its certificate is issued, downloaded a
   await confirmDialog(page, "Create");
   await expect(rows(page, "Issuers")).toHaveCount(3);
 
+  await test.step("the former issuer keeps its CRL, and revokes a serial number that is not stored", async () => {
+    expect(String(await save(page, "Download all CRLs")).match(/BEGIN X509 CRL/g)).toHaveLength(2);
+    await link(page, "Certificates").click();
+    await field(page, "State").selectOption("revoked");
+    await link(page, "Revoke by serial number").click();
+    await field(page, "Serial number or certificate").fill("10:00");
+    await dialog(page).getByRole("combobox", { name: "Signed by" }).selectOption({ index: 2 });
+    await button(page, "Continue").click();
+    await expect(dialog(page)).toContainText("cannot be undone");
+    await confirmDialog(page, "Revoke");
+    await field(page, "Issuer").selectOption({ index: 1 });
+    await expect(page.getByText("No certificate matches")).toBeVisible();
+    await field(page, "Issuer").selectOption({ index: 2 });
+    await expect(rows(page, "Certificates")).toHaveCount(3);
+    expect(await cluster.shell(await shownCommand(page))).toContain("10:00");
+  });
+
   await test.step("editing a role keeps its empty settings that are not empty by default", async () => {
     const route = "eu/pki/roles/default";
     const role = { ...(await cluster.vault(route)).data, key_usage: [], not_before_duration: 0 };
@@ -163,12 +180,51 @@ test("a root has no Revoke, and the overview reports a revoked intermediate", as
   await expect(button(page, "Revoke")).toBeVisible();
 
   const { certificate } = (await cluster.vault("old/cert/ca")).data;
+  await cluster.vault("old/issue/default", { common_name: "web.old.example" });
   await cluster.vault("old-root/revoke", { certificate });
+  await visit(page, "/pki?mount=old");
+  await expect(rows(page, "Certificates")).toHaveText([/web.old.example.*Revoked/]);
+  await rows(page, "Certificates").getByText("web.old.example").click();
+  await expect(dialog(page)).toContainText("Its CA was revoked");
   await visit(page, "/pki?mount=old&tab=issuers");
-  await expect(rows(page, "Issuers").first()).toContainText("Not expired");
+  await expect(rows(page, "Issuers").first()).toContainText("Chain revoked");
   await visit(page, "/overview");
-  await expect(page.getByText("Chain revoked in old-root/")).toBeVisible();
+  await expect(page.getByText("chain is revoked in old-root/")).toBeVisible();
   for (const path of ["old", "old-root"]) await cluster.vault(`sys/mounts/${path}`, undefined, { method: "DELETE" });
+});
+
+test("a role that outlives its issuer, an imported CA and an ACME binding key are reported", async ({
+  page,
+  cluster,
+}) => {
+  for (const path of ["source", "imported"])
+    await cluster.vault(`sys/mounts/${path}`, { type: "pki", config: { max_lease_ttl: "87600h" } });
+  const root = { common_name: "Corporate", key_type: "ec", ttl: "1080h" };
+  const { certificate, private_key } = (await cluster.vault("source/root/generate/exported", root)).data;
+  await cluster.vault("imported/issuers/import/bundle", { pem_bundle: `${private_key}\n${certificate}` });
+  await cluster.vault("imported/roles/web", { allow_any_name: true, max_ttl: "2160h" });
+  await logIn(page, cluster, "root", "/overview");
+  await items(page, "Findings").filter({ hasText: "1 imported CA awaits" }).getByRole("link").click();
+  await expect(rows(page, "Issuers")).toHaveText([/Needs a successor/]);
+  await expect(page.getByText("certificates of role web outlive it")).toBeVisible();
+  await expect(rows(page, "Revocation lists")).toHaveText([/May be incomplete/]);
+  expect(String(await save(page, "Download the CRL"))).toContain("X509 CRL");
+  await expectAccessible(page);
+  await button(page, "Confirm that nothing was revoked").click();
+  await typeAndConfirm(page, "imported", "Confirm");
+  await expect(rows(page, "Revocation lists")).toHaveText([/Published/]);
+
+  const { token, accessor } = await cluster.createToken(allow("imported/acme/new-eab"));
+  await cluster.vault("imported/config/cluster", { path: `${cluster.url}/v1/imported` });
+  await cluster.vault("imported/config/acme", { enabled: true, default_directory_policy: "role:web" });
+  await cluster.vault("imported/acme/new-eab", {}, { token });
+  await visit(page, `/reports/exposure?identity=${accessor}`);
+  await expect(rows(page, "ACME")).toHaveText([/ACME binding key.*Still valid/]);
+  await expectAccessible(page);
+  await cluster.shell(await rows(page, "ACME").locator(".cli code").innerText());
+  await page.reload();
+  await expect(rows(page, "ACME")).toHaveText([/Revoked/]);
+  for (const path of ["source", "imported"]) await cluster.vault(`sys/mounts/${path}`, undefined, { method: "DELETE" });
 });
 
 test("an SSH CA is set up, and a token that may only sign causes no denial", async ({ page, cluster }) => {
@@ -214,6 +270,16 @@ test("an SSH CA is set up, and a token that may only sign causes no denial", asy
   await expect(dialog(page).getByRole("heading")).toHaveText("<b>rootU+200B");
   await button(page, "Revoke").click();
   await confirmDialog(page, "Revoke");
+  await visit(page, "/ssh?mount=ssh-lab&state=revoked&form=revoke");
+  await field(page, "Serial number or certificate").fill("42");
+  await dialog(page).getByRole("combobox", { name: "Signed by" }).selectOption({ index: 1 });
+  await button(page, "Continue").click();
+  await expect(page.getByRole("alert")).toContainText("Enter 0x2a if it is decimal");
+  await field(page, "Serial number or certificate").fill("0x2a");
+  await button(page, "Continue").click();
+  await expect(dialog(page)).toContainText("0x2a (decimal 42)");
+  await confirmDialog(page, "Revoke");
+  await expect(rows(page, "Certificates").filter({ hasText: "0x2a (decimal 42)" })).toHaveCount(1);
   await visit(page, "/audit?mount=ssh-lab&view=all");
   const entries = page.getByRole("table").locator("tbody tr");
   await expect(entries.filter({ hasText: "revoked the certificate for <b>root" })).toHaveCount(1);
@@ -305,9 +371,13 @@ test("after a restore, the overview leads to importing and confirming revocation
   await button(page, "Confirm that none is newer").click();
   await typeAndConfirm(page, "pki-root", "Confirm");
   await link(page, "SSH").click();
+  await link(page, "Issuers").click();
+  await expect(rows(page, "Revocation lists")).toHaveText([/Withheld/]);
+  await expect(button(page, "Download the keys")).toHaveCount(0);
   await link(page, "Import a KRL").click();
   await page.locator("input[type=file]").setInputFiles(join(cluster.directory, "last.krl"));
   await confirmDialog(page, "Import");
+  await expect(button(page, "Download the keys")).toBeVisible();
   await link(page, "Overview").click();
   await expect(items(page, "Findings").filter({ hasText: "1 issuer needs a successor" })).toContainText(
     "old in pki-root/",

@@ -113,7 +113,9 @@ test("a team gets every kind of grant and member, and an edit keeps them", async
   await test.step("a provider's group has its confirmation time, and becomes stale", async () => {
     const { entity_id } = await logInAtStaff("bjarne", ["C++ Devs"]);
     await visit(page, `/people/person?id=${entity_id}`);
-    await expect(item(page, "Teams and groups", "auth/staff/")).toContainText("confirmed just now");
+    await expect(item(page, "Teams and groups", "auth/staff/")).toContainText(
+      "C++ Devsauth/staff/, confirmed just now",
+    );
     await expect(item(page, "Effective access", /^web\/prod\//)).toBeVisible();
     await expectAccessible(page);
     await visit(page, "/access/auth?mount=auth/staff/&form=tune");
@@ -169,6 +171,27 @@ test("leaving a group that denies says first that it widens access", async ({ pa
   await expect(page.getByText("This widens access")).toBeVisible();
   await expectAccessible(page);
   await confirmDialog(page, "Delete");
+
+  await test.step("a new group, and a policy's edit and deletion, show who gains and loses", async () => {
+    await visit(page, "/access/groups?form=group");
+    await fillIn(page, { Name: "barred", Policies: "barred", Members: member_entity_ids[0] });
+    await button(page, "Create").click();
+    await expect(item(page, "Gains and losses", "intern")).toContainText("Loseswide/prod/read");
+    await confirmDialog(page, "Change access");
+    await expect(page.getByText("Created the group barred")).toBeVisible();
+    await expect(button(page, "Delete")).toBeVisible();
+
+    await visit(page, "/access/policies?name=barred");
+    await page.locator(".editor textarea").fill(rule("wide/test/*", "deny").policy);
+    await button(page, "Review").click();
+    await expect(item(page, "Gains and losses", "intern")).toContainText("Gainswide/prod/readLoseswide/test/read");
+    await expectAccessible(page);
+    await confirmDialog(page, "Save");
+    await button(page, "Delete the policy").click();
+    await expect(page.getByText("This widens access")).toBeVisible();
+    await confirmDialog(page, "Delete");
+    await cluster.vault("identity/group/name/barred", undefined, { method: "DELETE" });
+  });
 });
 
 test("offboarding covers linked logins, and is unsure while an auth method is open", async ({ page, startCluster }) => {
@@ -239,4 +262,14 @@ test("people are listed with teams and activity, and change their own password",
   await confirmDialog(page, "Change password");
   await logInAs(cluster, "frances", "userpass", password);
   await cluster.native("tasks/users/remove", { name: "frances" });
+
+  await test.step("the list of teams has current names", async () => {
+    const { id } = (await cluster.vault("identity/entity", { name: "jean.jennings" })).data;
+    await cluster.shell(`conclave team create eniac --read eniac/ --user ${id}`);
+    await cluster.vault(`identity/entity/id/${id}`, { name: "jean.bartik" });
+    await page.evaluate(() => localStorage.clear());
+    await logIn(page, cluster, "root", "/people/teams");
+    await expect(rows(page, "Teams").filter({ hasText: "eniac" })).toContainText("jean.bartik");
+    await cluster.native("tasks/teams/remove", { name: "eniac" });
+  });
 });

@@ -148,7 +148,6 @@ test("single sign-on is set up with a directory, tested, changed and removed", a
   directory,
 }) => {
   await logIn(page, cluster, "root", `/people/sso?namespace=${namespace}`);
-  await button(page, "Other methods").click();
   await page.getByRole("radio", { name: "LDAP" }).check();
   const settings = { "CA certificate": directory.ca, "Bind DN": BIND_DN, "User DN": USER_DN, "Group DN": GROUP_DN };
   for (const [label, value] of Object.entries(settings)) await field(page, label).fill(value);
@@ -171,6 +170,12 @@ test("single sign-on is set up with a directory, tested, changed and removed", a
   await button(page, "Test login").click();
   await expect(page.getByRole("main")).toContainText(/The login works.*alice.*dev.*AdministratorYes/s);
   await expectAccessible(page);
+  await click(page, "Change");
+  await field(page, "administrator 1").fill("alice");
+  await button(page, "Review").click();
+  await button(page, "Save changes").click();
+  await expect(button(page, "Test login")).toBeVisible();
+  await expect(page.getByRole("main")).toContainText("Named administratorsalice");
   await visit(page, `/people?namespace=${namespace}`);
   await expect(page.getByRole("row", { name: /alice/ })).toContainText("LDAP");
   await click(page, "Single sign-on");

@@ -1,6 +1,7 @@
 // The start page.
 
 import type { Page } from "@playwright/test";
+import { ruleOutAll } from "../support/tasks";
 import { choose, expect, expectAccessible, logIn, settle, submitLogin, test, visit } from "../support/test";
 
 const list = (page: Page, name: string) => page.getByRole("list", { name, exact: true });
@@ -49,13 +50,18 @@ test("a new cluster shows the steps to a working setup, and what an offboarded p
     await page.reload();
     await expect(list(page, "Findings")).toContainText("1 secret to rotate");
     await settle(page);
-    expect(routes.filter((route) => route.includes("/v1/reports/"))).toEqual([]);
+    expect(routes.filter((route) => /\/v1\/reports\/|offboard$/.test(route))).toEqual([]);
     await expect(list(page, "Setup steps")).toHaveCount(0);
   });
 
   await write("b", "second");
   await page.getByRole("button", { name: "Check again" }).click();
-  await expect(otherCheck(page, "Exposure")).toContainText("What offboarded people read is rotated");
+  await expect(otherCheck(page, "Exposure")).toContainText("Unknown. The offboarding of leaver has open questions");
+  await otherCheck(page, "Exposure").getByRole("link", { name: "Review" }).click();
+  await expect(list(page, "Open questions")).toContainText("auth/oidc/");
+  await ruleOutAll(page);
+  await visit(page, "/overview");
+  await expect(otherCheck(page, "Exposure")).toContainText("What offboarded people know is rotated");
 
   await test.step("a finished checklist opens again after a rollback", async () => {
     await write("b", "first");
@@ -70,7 +76,20 @@ test("a new cluster shows the steps to a working setup, and what an offboarded p
 
   await choose(page, /^Account/, "Log out");
   await expect(page.getByRole("button", { name: "Log in" })).toBeVisible();
-  expect(await page.evaluate(() => localStorage["conclave.exposure"])).toBeUndefined();
+  expect(
+    await page.evaluate(() => localStorage["conclave.exposure"] ?? localStorage["conclave.ruled-out"]),
+  ).toBeUndefined();
+
+  await test.step("an auditor gets the count, but never an all-clear", async () => {
+    const policy = `path "sys/conclave/audit" { capabilities = ["read"] }
+      path "identity/*" { capabilities = ["read", "list"] }
+      path "secret/*" { capabilities = ["read"] }`;
+    await submitLogin(page, cluster, await cluster.createToken(policy));
+    await expect(list(page, "Findings")).toContainText("1 secret to rotate");
+    await write("b", "third");
+    await page.getByRole("button", { name: "Check again" }).click();
+    await expect(otherCheck(page, "Exposure")).toContainText("Unknown");
+  });
 });
 
 test("a developer sees what is due among their secrets, for one audit entry", async ({ page, cluster }) => {
@@ -99,14 +118,12 @@ test("a value that an offboarded person only wrote may be in use until it is rot
   const entity = `identity/entity/id/${auth.entity_id}`;
   await cluster.vault(entity, { disabled: true });
   await logIn(page, cluster, "root", "/");
-  const doubt = page.getByText(/Offboarded people wrote \d+ secrets? whose values may be in use/);
-  await expect(doubt).toBeVisible();
+  const finding = list(page, "Findings").getByRole("link", { name: /^writer/ });
+  await expect(finding).toContainText("1 secret to rotate");
   await cluster.vault("secret/data/overview/written", { data: { a: "rotated" } });
   await page.getByRole("button", { name: "Check again" }).click();
-  await expect(doubt).toHaveCount(0);
-  await expect(
-    page.getByText(/What offboarded people read is rotated|offboarded (person knows|people know)/),
-  ).toBeVisible();
+  await settle(page);
+  await expect(finding).toHaveCount(0);
   await cluster.vault(entity, undefined, { method: "DELETE" });
   await cluster.vault("auth/userpass/users/writer", undefined, { method: "DELETE" });
   await cluster.native("store/delete", { secret: "overview/written" });

@@ -96,6 +96,22 @@ test("a key in a namespace is created, retired after a warning, trimmed, deleted
   await expect(dialog(page)).toContainText("already exists");
 });
 
+test("an export is a use, and a child token is named after its creator", async ({ page, cluster }) => {
+  await cluster.vault("sys/mounts/copied", { type: "transit" });
+  await cluster.vault("copied/keys/data", { exportable: true });
+  await cluster.vault("sys/policies/acl/exporter", {
+    policy: rule("copied/export/*", "read") + rule("auth/token/create", "update"),
+  });
+  await cluster.vault("auth/userpass/users/exporter", { password: "demo", token_policies: "exporter" });
+  const { auth } = await cluster.vault("auth/userpass/login/exporter", { password: "demo" });
+  const child = await cluster.vault("auth/token/create", {}, { token: auth.client_token });
+  await cluster.vault("copied/export/encryption-key/data/1", undefined, { token: child.auth.client_token });
+  await logIn(page, cluster, "root", "/transit/key?mount=copied/&name=data");
+  await expect(rows(page, "Versions")).toHaveText([/In use.*exporter · export/]);
+  await cluster.vault("sys/mounts/copied", undefined, { method: "DELETE" });
+  await cluster.native("tasks/users/remove", { name: "exporter" });
+});
+
 test("keys from other clients offer only the changes that work", async ({ page, cluster }) => {
   await cluster.vault("sys/mounts/foreign", { type: "transit" });
   await cluster.vault("foreign/keys/old", { type: "ecdsa-p256" });

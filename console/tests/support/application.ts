@@ -5,6 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Page } from "@playwright/test";
 import type { Cluster, Json } from "./cluster";
+import { chooseMethod } from "./test";
 
 /** Sets up the default provider with the scope `email`, and the users ada and bob. Only ada may use the client `wiki`. */
 export async function setUpProvider(cluster: Cluster, redirectUri: string, namespace = "") {
@@ -35,7 +36,7 @@ export async function startApplication() {
 }
 
 export async function submitPassword(page: Page, user: string): Promise<void> {
-  await page.getByRole("radio", { name: "Password" }).check();
+  await chooseMethod(page, "Password");
   await page.getByLabel("Username").fill(user);
   await page.getByRole("textbox", { name: "Password" }).fill("demo");
   await page.getByRole("button", { name: "Log in" }).click();

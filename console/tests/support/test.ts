@@ -76,6 +76,14 @@ export async function logIn(page: Page, cluster: Cluster, user: User, path = "/s
   await submitLogin(page, cluster, user);
 }
 
+/** Chooses a method on the login page, whether or not the cluster lists it. */
+export async function chooseMethod(page: Page, name: string): Promise<void> {
+  await page.getByRole("radio", { name: "Token" }).waitFor();
+  const method = page.getByRole("radio", { name });
+  if ((await method.count()) === 0) await page.getByRole("button", { name: "Other methods" }).click();
+  await method.check();
+}
+
 /** Logs in through the form that the page shows. */
 export async function submitLogin(page: Page, cluster: Cluster, user: User): Promise<void> {
   if (user === "root" || typeof user === "object") {
@@ -83,7 +91,7 @@ export async function submitLogin(page: Page, cluster: Cluster, user: User): Pro
     const { token } = user === "root" ? await cluster.createToken() : user;
     await page.getByRole("textbox", { name: "Token" }).fill(token);
   } else {
-    await page.getByRole("radio", { name: "Password" }).check();
+    await chooseMethod(page, "Password");
     await page.getByLabel("Username").fill(user);
     await page.getByRole("textbox", { name: "Password" }).fill("demo");
   }

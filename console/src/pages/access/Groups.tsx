@@ -4,7 +4,6 @@ import { Link, Pencil, Plus, Trash2, Users } from "lucide";
 import { vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
 import { authTraits, useMounts } from "../../api/mounts";
-import type { AccessChanges } from "../../api/tasks";
 import {
   Async,
   Button,
@@ -20,9 +19,9 @@ import {
   toast,
 } from "../../components";
 import { formatNumber, formatTime, plural } from "../../lib/format";
-import { type Resource, toError, useResource } from "../../lib/hooks";
+import { type Resource, useResource } from "../../lib/hooks";
 import { hrefWithQuery, setQuery, useRoute } from "../../lib/router";
-import { GainsAndLosses } from "../tasks/effective";
+import { GainsAndLosses, previewChange } from "../tasks/effective";
 import { authMountsIn } from "./methods";
 import { Badges, Code, PolicyBadges, RowName, useRowFilter } from "./parts";
 import {
@@ -73,31 +72,22 @@ async function listGroups(namespace: string, signal: AbortSignal): Promise<[id: 
   return Object.entries((await request.catch(ignoreStatus(404)))?.data.key_info ?? {});
 }
 
-/** It does not fail, because that would block a change that is allowed. */
-function previewChange(namespace: string, group: Settings): Promise<AccessChanges> {
-  return vault<{ data: AccessChanges }>("sys/internal/ui/access-changes", {
-    namespace,
-    body: { query: { group } },
-  }).then(
-    ({ data }) => data,
-    (error) => ({ changes: [], unknown: [toError(error).message] }),
-  );
-}
-
-async function confirmEdit(
-  namespace: string,
-  name: string,
-  { policies, member_entity_ids, member_group_ids }: Settings,
-) {
+/** `stored` is absent for a new group. */
+async function confirmAccess(namespace: string, stored: Group | undefined, body: Settings) {
+  const [{ name }, { policies, member_entity_ids, member_group_ids }] = [stored ?? body, body];
   if (!policies && !member_entity_ids && !member_group_ids) return true;
-  const preview = await previewChange(namespace, { name, policies, member_entity_ids, member_group_ids });
+  const preview = await previewChange(namespace, { group: { name, policies, member_entity_ids, member_group_ids } });
   if (preview.changes.length + preview.unknown.length === 0) return true;
   const message = (
     <div class="stack">
       <GainsAndLosses preview={preview} />
     </div>
   );
-  return confirm({ title: `Change the group ${name}?`, message, confirmLabel: "Change access" });
+  return confirm({
+    title: `${stored ? "Change" : "Create"} the group ${name}?`,
+    message,
+    confirmLabel: "Change access",
+  });
 }
 
 /** Without the people's names, members are shown and entered by ID. */
@@ -112,7 +102,11 @@ export function Groups() {
   const can = useCapabilities(["identity/group"]);
   const groups = useResource((signal) => listGroups(namespace, signal), []);
   const filter = useRowFilter("Filter groups");
-  const options = groups.data?.map(([id, { name }]) => ({ value: id, label: name })) ?? [];
+  const options =
+    groups.data?.map(([id, { name, alias }]) => ({
+      value: id,
+      label: alias?.name ? `${alias.name} (${name})` : name,
+    })) ?? [];
   return (
     <Card
       flush
@@ -208,7 +202,7 @@ function GroupDialog({ id, group, groups, entities, onChanged }: GroupProps & { 
   const hasMembers = group?.type !== "external";
   async function save(body: Settings) {
     if (!id) await requireUnused("group", `identity/group/name/${body.name}`, namespace);
-    if (group && !(await confirmEdit(namespace, group.name, body))) return false;
+    if (!(await confirmAccess(namespace, group, body))) return false;
     const { data } = await writeSettings<{ data?: { id: string } }>(path, { body, namespace });
     toast(`${id ? "Saved" : "Created"} the group ${body.name ?? group?.name}.`);
     onChanged();
@@ -296,7 +290,7 @@ function GroupDrawer({ id, group, groups, entities, onChanged }: GroupProps & { 
   const close = () => setQuery({ group: undefined });
   const isExternal = group.type === "external";
   async function remove() {
-    const preview = await previewChange(namespace, { name: group.name, delete: true });
+    const preview = await previewChange(namespace, { group: { name: group.name, delete: true } });
     const isDeleted = await confirm({
       title: `Delete the group ${group.name}?`,
       message: (

@@ -27,6 +27,7 @@ import { plural, sentence } from "../../lib/format";
 import { useAction, useDebounced, useResource } from "../../lib/hooks";
 import { isInvisible, visibleText } from "../../lib/invisible";
 import { DiffView } from "../secrets/DiffView";
+import { GainsAndLosses, previewChange } from "../tasks/effective";
 import { CodeEditor, moveCaret } from "./CodeEditor";
 import { PolicyHolders } from "./PolicyHolders";
 import { describeFlags, type PolicySettings, settingFields } from "./policySettings";
@@ -169,9 +170,15 @@ function Editing({
   const settings = settingFields(stored);
   const [isReviewing, setReviewing] = useState(false);
   const [showsHolders, setShowsHolders] = useState(false);
+  // The node stores policy names in lower case.
+  const savedName = isNew ? current.name.trim().toLowerCase() : name;
+  const preview = useResource(
+    async (signal) =>
+      isReviewing ? previewChange(namespace, { policy: { name: savedName, text: current.text } }, signal) : undefined,
+    [isReviewing && current, stored.version],
+    { keepPrevious: true },
+  );
   const save = useAction(async () => {
-    // The node stores policy names in lower case.
-    const savedName = isNew ? current.name.trim().toLowerCase() : name;
     try {
       await vault(`sys/policies/acl/${encodePath(savedName)}`, {
         body: { ...settings, policy: current.text, cas: stored.version },
@@ -189,12 +196,14 @@ function Editing({
     if (isNew) onListChanged(savedName);
     else reload();
   });
-  async function remove() {
+  const removal = useAction(async () => {
+    const changes = await previewChange(namespace, { policy: { name, text: "" } });
     const isDeleted = await confirm({
       title: `Delete the policy ${name}?`,
       message: (
         <div class="stack">
           <p>Everything that has this policy loses its permissions immediately.</p>
+          <GainsAndLosses preview={changes} />
           <PolicyHolders name={name} />
         </div>
       ),
@@ -207,7 +216,7 @@ function Editing({
     toast(`Deleted the policy ${name}.`);
     onDraft(undefined);
     onListChanged();
-  }
+  });
   const hasConflict = draft !== undefined && draft.baseVersion !== stored.version;
   const settingArguments = Object.entries(settings).map(([field, value]) => `${field}=${value}`);
   const hasSettings = settingArguments.length > 0;
@@ -247,12 +256,21 @@ function Editing({
               Who has it
             </Button>
           )}
-          {canDelete && <Button variant="ghost" icon={Trash2} label="Delete the policy" onClick={remove} />}
+          {canDelete && (
+            <Button
+              variant="ghost"
+              icon={Trash2}
+              label="Delete the policy"
+              isBusy={removal.isRunning}
+              onClick={() => removal.run()}
+            />
+          )}
           {draft && <Button onClick={() => onDraft(undefined)}>Discard</Button>}
           {canEdit && (
             <Button
               variant="primary"
               disabled={!draft || !!error || !current.name.trim()}
+              isBusy={isReviewing && !preview.data}
               onClick={() => setReviewing(true)}
             >
               Review
@@ -328,7 +346,7 @@ function Editing({
           <PolicyHolders name={name} />
         </Dialog>
       )}
-      {isReviewing && (
+      {isReviewing && preview.data && (
         <Dialog
           title={
             <>
@@ -369,8 +387,9 @@ function Editing({
               ))}
             </Banner>
           )}
+          <GainsAndLosses preview={preview.data} />
           <DiffView before={isNew ? undefined : encodeText(stored.policy)} after={encodeText(current.text)} />
-          <PolicyHolders name={isNew ? current.name.trim().toLowerCase() : name} />
+          <PolicyHolders name={savedName} />
           {hasSettings && (
             <Banner title="These settings stay as they are">
               <Properties

@@ -17,7 +17,7 @@ import { IssueForm } from "./IssueForm";
 import { caHref } from "./links";
 import { caCommand, type Engine, mountName, type OpenMount, openMount } from "./model";
 import { PkiIssuers } from "./PkiIssuers";
-import { RestoreWarning, useRevocationStatus } from "./Revocations";
+import { RevocationWarnings, useRevocationStatus } from "./Revocations";
 import { Roles } from "./Roles";
 import { SshIssuers } from "./SshIssuers";
 import { SshSetupDialog } from "./SshSetup";
@@ -166,7 +166,7 @@ function MountContent({ mount, tab }: { mount: OpenMount; tab: string }) {
   };
   return (
     <>
-      <RestoreWarning mount={mount} status={status} />
+      <RevocationWarnings mount={mount} status={status} />
       {content[tab]}
     </>
   );

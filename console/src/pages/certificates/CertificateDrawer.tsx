@@ -5,12 +5,13 @@ import { useSession } from "../../api/session";
 import { Async, Badge, Button, Drawer, EmptyState, Properties, type Property, SafeText, Time } from "../../components";
 import { formatNumber } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
-import { href, setQuery, useRoute } from "../../lib/router";
+import { href, hrefWithQuery, setQuery, useRoute } from "../../lib/router";
 import { Code } from "../access/parts";
+import { readSettings } from "../access/SettingsDialog";
 import { Holder } from "../audit/cells";
+import { loadIssuers } from "./issuers";
 import { caHref } from "./links";
-import { caCommand, downloadRoute, fileStem, type OpenMount } from "./model";
-import { loadIssuers } from "./PkiIssuers";
+import { caCommand, downloadRoute, fileStem, type OpenMount, shownSerial } from "./model";
 import { confirmRevocation } from "./revoke";
 import { type Certificate, findCertificate, titleOf } from "./search";
 
@@ -61,14 +62,22 @@ export function CertificateDrawer({ mount, serial, listed, onChanged }: Certific
   const isCa = certificate?.kind === "ca";
   const issuers = useResource(async (signal) => (isCa ? loadIssuers(mount, signal) : []), [isCa]);
   const saving = useAction((name: string) => downloadRoute(mount, `cert/${serial}/raw/pem`, `${fileStem(name)}.pem`));
-  const close = () => setQuery({ serial: undefined, expires: undefined });
+  const close = () => setQuery({ serial: undefined, signer: undefined, expires: undefined });
   if (!certificate) {
     return (
-      <Drawer title="Certificate" description={<Code text={serial} />} onClose={close}>
+      <Drawer title="Certificate" description={<Code text={shownSerial(mount, serial)} />} onClose={close}>
         <Async resource={search}>
           {({ isComplete }) =>
             isComplete ? (
-              <EmptyState icon={SearchX} title="It is not in the inventory">
+              <EmptyState
+                icon={SearchX}
+                title="It is not in the inventory"
+                action={
+                  mount.can("revoke", "update") && (
+                    <Button href={hrefWithQuery({ form: "revoke", expires: undefined })}>Revoke it</Button>
+                  )
+                }
+              >
                 It expired more than three days ago, its role stores no certificates, or a restore lost it.
               </EmptyState>
             ) : (
@@ -110,7 +119,7 @@ export function CertificateDrawer({ mount, serial, listed, onChanged }: Certific
   );
   return (
     <Drawer
-      title={<SafeText text={titleOf(certificate)} />}
+      title={<SafeText text={certificate.stored ? titleOf(certificate) : shownSerial(mount, serial)} />}
       description={certificate.kind ? KINDS[certificate.kind] : "Only its revocation is stored."}
       onClose={close}
       error={saving.error}
@@ -132,6 +141,13 @@ function Facts({ mount, certificate }: { mount: OpenMount; certificate: Certific
   const { caller } = useSession();
   const { names, name_count, role, requester, entity_id, subject } = certificate;
   const isSsh = mount.kind === "ssh";
+  const mayHaveRevokedCa = !isSsh && certificate.stored && certificate.state === "revoked";
+  const caRevokedS = useResource(async (signal) => {
+    const route = `${mount.path}cert/${certificate.serial_number}`;
+    return mayHaveRevokedCa
+      ? readSettings<{ issuer_revocation_time?: number }>(route, mount.namespace, signal)
+      : undefined;
+  }, []).data?.issuer_revocation_time;
   const time = (label: string, value: string | null): Property | false =>
     !!value && [label, <Time ms={Date.parse(value)} exact />];
   const code = (label: string, value: string | null): Property | false => !!value && [label, <Code text={value} />];
@@ -153,11 +169,12 @@ function Facts({ mount, certificate }: { mount: OpenMount; certificate: Certific
         items={[
           ["State", <StateBadge {...certificate} />],
           time("Revoked", certificate.revocation_time),
+          !!caRevokedS && ["Its CA was revoked", <Time ms={caRevokedS * 1000} exact />],
           names.length > 0 && [isSsh ? "Principals" : "Names", nameList],
           isSsh && code("Key ID", subject),
           time("Valid from", certificate.not_before),
           ["Expires", <CertificateExpiry {...certificate} exact />],
-          code("Serial number", certificate.serial_number),
+          code("Serial number", shownSerial(mount, certificate.serial_number)),
           !!certificate.issuer_id && [
             "Issuer",
             <a class="link" href={caHref(mount, { tab: "issuers" })}>

@@ -27,11 +27,12 @@ import { hrefWithQuery, setQuery, useRoute } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { RowName } from "../access/parts";
 import { formHref, useOpenForm } from "../access/SettingsDialog";
-import { toOptions } from "../access/settings";
+import { type Option, toOptions } from "../access/settings";
 import { Holder } from "../audit/cells";
 import { CREDENTIAL_ERROR, looksLikeCredential } from "../audit/filters";
 import { CertificateDrawer, CertificateExpiry, StateBadge } from "./CertificateDrawer";
-import { caCommand, type OpenMount } from "./model";
+import { loadIssuers, signingOptions } from "./issuers";
+import { caCommand, type OpenMount, shownSerial } from "./model";
 import { RevokeDialog } from "./revoke";
 import { type Certificate, type InventoryQuery, loadCertificates, titleOf } from "./search";
 
@@ -40,6 +41,7 @@ const FILTERS = {
   name: "--name",
   role: "--role",
   requester: "--requester",
+  issuer_ref: "--issuer",
   state: "--state",
   expires_before: "--expires-within",
   without_successor: "--without-successor",
@@ -50,13 +52,16 @@ const PERIODS = toOptions({ "": "At any time", "1d": "Within a day", "7d": "With
 
 const KIND_BADGES: Record<string, string> = { ca: "CA", "ssh-host": "Host" };
 
-const COLUMNS: Column<Certificate>[] = [
+/** Two imported issuers can have used one serial number. */
+const keyOf = ({ issuer_id, serial_number }: Certificate) => `${issuer_id} ${serial_number}`;
+
+const columnsOf = (mount: OpenMount): Column<Certificate>[] => [
   {
     header: "Name",
     cell: (certificate) => (
       <span class="row certificate-name">
         <span class="truncate">
-          <RowName text={titleOf(certificate)} />
+          <RowName text={certificate.stored ? titleOf(certificate) : shownSerial(mount, certificate.serial_number)} />
         </span>
         {certificate.name_count > 1 && <span class="muted small">+{formatNumber(certificate.name_count - 1)}</span>}
         {KIND_BADGES[certificate.kind ?? ""] && <Badge>{KIND_BADGES[certificate.kind ?? ""]}</Badge>}
@@ -78,6 +83,7 @@ export function Inventory({ mount }: { mount: OpenMount }) {
   const [{ query }, form] = [useRoute(), useOpenForm()];
   const [searchCount, setSearchCount] = useState(0);
   const searchAgain = () => setSearchCount((count) => count + 1);
+  const issuers = useResource(async (signal) => signingOptions(await loadIssuers(mount, signal)), []).data ?? [];
   const given = Object.keys(FILTERS).filter((name) => query.get(name));
   const filters = Object.fromEntries(given.map((name) => [name, query.get(name) ?? ""]));
   const revokeButton = mount.can("revoke", "update") && (
@@ -89,7 +95,7 @@ export function Inventory({ mount }: { mount: OpenMount }) {
     <>
       {mount.can("inventory", "read") ? (
         <>
-          <Filters filters={filters} onRepeat={searchAgain} />
+          <Filters filters={filters} issuers={issuers} onRepeat={searchAgain} />
           <Results key={JSON.stringify([filters, searchCount])} mount={mount} filters={filters} action={revokeButton} />
         </>
       ) : (
@@ -99,13 +105,13 @@ export function Inventory({ mount }: { mount: OpenMount }) {
           </Denied>
         </Card>
       )}
-      {form === "revoke" && <RevokeDialog mount={mount} onRevoked={searchAgain} />}
+      {form === "revoke" && <RevokeDialog mount={mount} issuers={issuers} onRevoked={searchAgain} />}
     </>
   );
 }
 
 /** Text is applied on Enter, not while it is typed, because each search is audited. */
-function Filters({ filters, onRepeat }: { filters: InventoryQuery; onRepeat: () => void }) {
+function Filters({ filters, issuers, onRepeat }: { filters: InventoryQuery; issuers: Option[]; onRepeat: () => void }) {
   const [draft, setDraft] = useState(filters);
   useLayoutEffect(() => setDraft(filters), [JSON.stringify(filters)]);
   useShortcut("/", () => document.querySelector<HTMLElement>(".inventory-filters input")?.focus());
@@ -150,6 +156,9 @@ function Filters({ filters, onRepeat }: { filters: InventoryQuery; onRepeat: () 
       {text("name", "Name", "A name, or *.example.com")}
       {text("role", "Role")}
       {text("requester", "Requester", "user:ada, role:ci")}
+      {issuers.length > 0
+        ? choice("issuer_ref", "Issuer", [{ value: "", label: "Any" }, ...issuers])
+        : text("issuer_ref", "Issuer")}
       {choice("state", "State", STATES)}
       {choice("expires_before", "Expires", PERIODS)}
       <Button type="submit" icon={Search}>
@@ -173,7 +182,9 @@ interface ResultsProps {
 }
 
 function Results({ mount, filters, action }: ResultsProps) {
-  const serial = useRoute().query.get("serial");
+  const { query } = useRoute();
+  const [serial, signer] = [query.get("serial"), query.get("signer")];
+  const isOpen = (row: Certificate) => row.serial_number === serial && (!signer || row.issuer_id === signer);
   const found = useResource((signal) => loadCertificates(mount, filters, signal), []);
   const { certificates = [], next_cursor: cursor } = found.data ?? {};
   const more = useAction(async () => {
@@ -183,7 +194,7 @@ function Results({ mount, filters, action }: ResultsProps) {
   const replace = (changed: Certificate) =>
     found.update((last) => ({
       ...last,
-      certificates: last.certificates.map((row) => (row.serial_number === changed.serial_number ? changed : row)),
+      certificates: last.certificates.map((row) => (keyOf(row) === keyOf(changed) ? changed : row)),
     }));
   const options = Object.entries(FILTERS).map(([name, flag]) =>
     name === "without_successor" ? filters[name] === "true" && flag : option(flag, filters[name]),
@@ -217,11 +228,13 @@ function Results({ mount, filters, action }: ResultsProps) {
           {() => (
             <Table
               label="Certificates"
-              columns={COLUMNS}
+              columns={columnsOf(mount)}
               rows={certificates}
-              rowKey={({ serial_number }) => serial_number}
-              rowHref={({ serial_number, not_after }) => hrefWithQuery({ serial: serial_number, expires: not_after })}
-              isSelected={({ serial_number }) => serial_number === serial}
+              rowKey={keyOf}
+              rowHref={({ serial_number, issuer_id, not_after }) =>
+                hrefWithQuery({ serial: serial_number, signer: issuer_id, expires: not_after })
+              }
+              isSelected={isOpen}
               windowed
               empty={empty}
             />
@@ -241,7 +254,7 @@ function Results({ mount, filters, action }: ResultsProps) {
           key={serial}
           mount={mount}
           serial={serial}
-          listed={certificates.find(({ serial_number }) => serial_number === serial)}
+          listed={certificates.find(isOpen)}
           onChanged={replace}
         />
       )}

@@ -33,6 +33,7 @@ import { caHref } from "./links";
 import { fileStem, isRoleName, loadRoles, type OpenMount, pemFile } from "./model";
 import { EMPTY_ORDER, namesOf, type Order, orderBody, orderCommand } from "./order";
 import { rejectPrivateKey } from "./revoke";
+import { describeSshSerial } from "./target";
 
 const VERBS = {
   pki: { issue: "Generate a key", sign: "Sign a request" },
@@ -278,7 +279,7 @@ function ResultDialog(props: IssueResponse & { name: string; onClose: () => void
       </div>
       <Properties
         items={[
-          ["Serial number", <Code text={serial_number} />],
+          ["Serial number", <Code text={signed_key ? describeSshSerial(serial_number) : serial_number} />],
           ["Expires", <Time ms={expiration * 1000} exact />],
         ]}
       />

@@ -3,7 +3,8 @@
 import { Award, Download, RefreshCw } from "lucide";
 import { encodePath, vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
-import { useMounts } from "../../api/mounts";
+import { mountPath, useMounts } from "../../api/mounts";
+import { useSession } from "../../api/session";
 import {
   Async,
   Badge,
@@ -18,56 +19,32 @@ import {
   SafeText,
   Table,
   Time,
+  toast,
 } from "../../components";
 import { download } from "../../lib/bytes";
+import { sentence } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
 import { visibleText } from "../../lib/invisible";
 import { href } from "../../lib/router";
 import { Badges, Code, RowName } from "../access/parts";
 import { closeForm, formHref, readSettings, useOpenForm } from "../access/SettingsDialog";
 import { PlanDialog } from "../tasks/PlanDialog";
-import { CopyField } from "../tasks/text";
-import { caCommand, downloadRoute, fileStem, mountName, type OpenMount, pemFile } from "./model";
+import { CopyField, Notices } from "../tasks/text";
+import { type CertificateHealth, type IssuerReference, loadHealth } from "./health";
+import { loadIssuers, nameOf, type PkiIssuer, referenceOf, uniqueName } from "./issuers";
+import { caCommand, downloadRoute, fetchFile, fileStem, mountName, type OpenMount, pemFile } from "./model";
 import { ListsCard, type RevocationStatus } from "./Revocations";
 
-const EXPIRY_WARNING_MS = 30 * 86_400_000;
+type IssuerRow = PkiIssuer & { finding: CertificateHealth["expiring_issuers"][number] | undefined };
 
-interface Issuer {
-  id: string;
-  issuer_name: string;
-  subject: string;
-  serial_number: string;
-  not_after: string;
-  is_default: boolean;
-  /** Empty if the mount lacks its key. */
-  key_id: string;
-  revoked: boolean;
-}
-
-/** The default issuer comes first, and then those that can sign. The request needs no permission. */
-export async function loadIssuers(mount: OpenMount, signal: AbortSignal): Promise<Issuer[]> {
-  type Listing = { data: { key_info: Record<string, Omit<Issuer, "id">> } };
-  const request = vault<Listing>(`${encodePath(mount.path)}issuers?list=true`, { namespace: mount.namespace, signal });
-  const issuers = Object.entries((await request.catch(ignoreStatus(404)))?.data.key_info ?? {});
-  const rank = ({ is_default, key_id }: Issuer) => (is_default ? 0 : key_id ? 1 : 2);
-  return issuers.map(([id, issuer]) => ({ ...issuer, id })).sort((left, right) => rank(left) - rank(right));
-}
-
-/** A subject that has only a common name is shown as that name, without the escapes of RFC 4514. */
-function nameOf({ subject, issuer_name, id }: Issuer): string {
-  const commonName = /^CN=((?:\\\W|[^\\,+])*)$/.exec(subject)?.[1]?.replace(/\\(\W)/g, "$1");
-  return (commonName ?? subject) || issuer_name || id;
-}
-
-/** The listing does not say whether another mount has revoked the certificate, so no state is "Valid". */
-function IssuerState({ revoked, not_after, key_id }: Issuer) {
-  const leftMs = Date.parse(not_after) - Date.now();
+/** The node reports only problems, and only those of issuers in use, so no state is "Valid". */
+function IssuerState({ revoked, key_id, finding }: IssuerRow) {
   const [label, tone] =
-    revoked || leftMs < 0
-      ? ([revoked ? "Revoked" : "Expired", "danger"] as const)
-      : leftMs < EXPIRY_WARNING_MS
-        ? (["Expires soon", "warning"] as const)
-        : ([key_id ? "Not expired" : "No key here", "neutral"] as const);
+    revoked || finding?.revoked_in
+      ? ([revoked ? "Revoked" : "Chain revoked", "danger"] as const)
+      : finding
+        ? (["Needs a successor", "warning"] as const)
+        : ([key_id ? "Has its key" : "No key here", "neutral"] as const);
   return (
     <Badge tone={tone} dot>
       {label}
@@ -75,7 +52,7 @@ function IssuerState({ revoked, not_after, key_id }: Issuer) {
   );
 }
 
-const COLUMNS: Column<Issuer>[] = [
+const COLUMNS: Column<IssuerRow>[] = [
   {
     header: "Issuer",
     cell: (issuer) => (
@@ -95,20 +72,44 @@ const COLUMNS: Column<Issuer>[] = [
 
 export function PkiIssuers({ mount, status }: { mount: OpenMount; status: RevocationStatus }) {
   const issuers = useResource((signal) => loadIssuers(mount, signal), []);
+  const { can_operate } = useSession().caller;
+  const health = useResource(async (signal) => (can_operate ? loadHealth(signal) : undefined), []);
+  const isLocal = (item: Pick<IssuerReference, "mount">) => item.mount === mountPath(mount);
+  // The banner about revocations covers imports.
+  const problems = health.data?.problems?.filter((problem) => isLocal(problem) && problem.kind !== "import") ?? [];
+  const isUnchecked =
+    !health.isLoading && (!health.data?.problems || health.data.unreadable_mounts.includes(mountPath(mount)));
+  const findingOf = (issuer: PkiIssuer) =>
+    health.data?.expiring_issuers.find((item) => isLocal(item) && item.issuer === referenceOf(issuer));
+  const all = issuers.data ?? [];
   const form = useOpenForm();
   const rootPath = `${mountName(mount)}-root/`;
   const hasRootMount = useMounts().some(({ namespace, path }) => namespace === mount.namespace && path === rootPath);
   const canChange = mount.can("intermediate/set-signed", "update");
-  const saving = useAction(async (issuer: Issuer, isChain: boolean) => {
-    const [route, stem] = [`issuer/${issuer.id}`, fileStem(nameOf(issuer))];
+  const saving = useAction(async (issuer: PkiIssuer, isChain: boolean) => {
+    const [route, stem] = [`issuer/${issuer.id}`, fileStem(uniqueName(issuer, all))];
     if (!isChain) return downloadRoute(mount, `${route}/pem`, `${stem}.pem`);
     const url = encodePath(`${mount.path}${route}/json`);
     const { data } = await vault<{ data: { ca_chain: string[] } }>(url, { namespace: mount.namespace });
     download(`${stem}-chain.pem`, pemFile(data.ca_chain));
   });
-  const menu = (issuer: Issuer) => (
+  const signers = all.filter(({ key_id }) => key_id);
+  // A verifier rejects the certificates of an issuer whose CRL it lacks, so a withheld one fails the whole file.
+  const savingCrls = useAction(async () => {
+    const crls = new Set<string>();
+    for (const issuer of signers) {
+      const response = await fetchFile(mount, `issuer/${issuer.id}/crl/pem`).catch(ignoreStatus(400));
+      if (response) crls.add(await response.text());
+      else toast(`${uniqueName(issuer, all)} is left out, because it cannot sign a CRL.`, "warning");
+    }
+    crls.delete("");
+    if (crls.size === 0) throw new Error("this mount publishes no CRL");
+    download(`${fileStem(mountName(mount))}.crl`, pemFile([...crls]));
+    status.reload();
+  });
+  const menu = (issuer: PkiIssuer) => (
     <Menu
-      label={`Download ${visibleText(nameOf(issuer))}`}
+      label={`Download ${visibleText(uniqueName(issuer, all))}`}
       class="button secondary small"
       items={[
         { label: "Certificate", icon: Download, onSelect: () => saving.run(issuer, false) },
@@ -119,8 +120,8 @@ export function PkiIssuers({ mount, status }: { mount: OpenMount; status: Revoca
     </Menu>
   );
   function listName(reference: string) {
-    const issuer = issuers.data?.find(({ id, issuer_name }) => reference === (issuer_name || id));
-    return issuer ? nameOf(issuer) : reference;
+    const issuer = all.find((candidate) => referenceOf(candidate) === reference);
+    return issuer ? uniqueName(issuer, all) : reference;
   }
   const setupHref = href("/pki/setup", { namespace: mount.namespace, mount: mount.path });
   const empty = (
@@ -133,19 +134,37 @@ export function PkiIssuers({ mount, status }: { mount: OpenMount; status: Revoca
       A mount issues certificates once it has a CA certificate and its key.
     </EmptyState>
   );
-  const canRenew = canChange && hasRootMount && issuers.data?.some((issuer) => issuer.is_default);
+  const canRenew =
+    canChange && (hasRootMount || signers.length < all.length) && all.some((issuer) => issuer.is_default);
   return (
     <>
+      <Notices
+        title="This mount needs attention"
+        items={problems.map(({ message, advice }) => `${sentence(message)} ${advice}`)}
+      />
       <Card
         flush
         title={<SafeText text={`Issuers of ${mount.path}`} />}
-        description="Clients trust the root. Servers present the rest of the chain."
+        description={
+          <>
+            Clients trust the root. Servers present the rest of the chain.
+            {isUnchecked &&
+              ` Whether the chains are valid is unknown${can_operate ? "" : " without the permission operate"}.`}
+          </>
+        }
         actions={
-          canRenew && (
-            <Button size="small" icon={RefreshCw} href={formHref("renew")}>
-              New intermediate
-            </Button>
-          )
+          <>
+            {signers.length > 0 && (
+              <Button size="small" icon={Download} isBusy={savingCrls.isRunning} onClick={() => savingCrls.run()}>
+                Download all CRLs
+              </Button>
+            )}
+            {canRenew && (
+              <Button size="small" icon={RefreshCw} href={formHref("renew")}>
+                New intermediate
+              </Button>
+            )}
+          </>
         }
         footer={<Cli command={caCommand(mount, "issuer list")} />}
       >
@@ -154,15 +173,20 @@ export function PkiIssuers({ mount, status }: { mount: OpenMount; status: Revoca
             <Table
               label="Issuers"
               columns={[...COLUMNS, { header: "", align: "right", cell: menu }]}
-              rows={rows}
+              rows={rows.map((issuer) => ({ ...issuer, finding: findingOf(issuer) }))}
               rowKey={({ id }) => id}
               empty={empty}
             />
           )}
         </Async>
       </Card>
-      <ErrorBanner error={saving.error} />
-      <ListsCard mount={mount} status={status} nameOf={listName} />
+      <ErrorBanner error={saving.error ?? savingCrls.error ?? health.error} />
+      <ListsCard
+        mount={mount}
+        status={status}
+        nameOf={listName}
+        overdue={health.data?.stale_lists.filter(isLocal).map(({ issuer }) => issuer)}
+      />
       {mount.can("config/acme", "read") && <AcmeCard mount={mount} />}
       {form === "renew" && (
         <PlanDialog
@@ -174,12 +198,13 @@ export function PkiIssuers({ mount, status }: { mount: OpenMount; status: Revoca
           doneMessage="The new intermediate is the default issuer."
           onDone={() => {
             issuers.reload();
+            health.reload();
             status.reload();
           }}
           onClose={closeForm}
         >
-          It gets a new key, and becomes the default issuer. Existing certificates stay valid, and the current issuer
-          still signs its CRL.
+          It gets a new key, keeps the subject and restrictions, and becomes the default issuer. Existing certificates
+          stay valid, and the current issuer still signs its CRL.
         </PlanDialog>
       )}
     </>
@@ -191,6 +216,9 @@ interface AcmeSettings {
   default_directory_policy: string;
   allowed_roles: string[];
   eab_policy: string;
+  /** These override `eab_policy`. */
+  eab_exempt_roles?: string[];
+  eab_required_roles?: string[];
 }
 
 async function loadAcme(mount: OpenMount, signal: AbortSignal) {
@@ -228,6 +256,11 @@ function AcmeCard({ mount }: { mount: OpenMount }) {
           [
             "New accounts",
             eab_policy === "not-required" ? "Anyone who reaches the cluster" : "Only with a binding key",
+          ],
+          !!data.eab_exempt_roles?.length && ["Roles open to anyone", <Badges values={data.eab_exempt_roles} />],
+          !!data.eab_required_roles?.length && [
+            "Roles that need a binding key",
+            <Badges values={data.eab_required_roles} />,
           ],
           ["Roles with a directory", allowed_roles.includes("*") ? "All" : <Badges values={allowed_roles} />],
         ]}

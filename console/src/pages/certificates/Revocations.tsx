@@ -1,4 +1,4 @@
-// The state of a mount's CRLs or KRL, and the way out of "revocations may be missing" after a restore.
+// The state of a mount's CRLs or KRL, and the way out of "revocations may be missing" after a restore or a CA's import.
 
 import { Download } from "lucide";
 import { useState } from "preact/hooks";
@@ -16,6 +16,7 @@ import {
   ErrorBanner,
   FileDrop,
   None,
+  SafeText,
   Table,
   Time,
   toast,
@@ -34,16 +35,19 @@ const FILE_BYTES_MAX = 90 * 1024 * 1024;
 interface RevocationList {
   /** Its name, or otherwise its ID. Empty for a KRL. */
   issuer: string;
-  may_be_missing: boolean;
   restore_time: string | null;
+  /** When its CA was imported, if neither its last list nor a confirmation has followed. It is still published. */
+  import_time?: string | null;
   /** These describe the last published list, if there is one. */
   published_time: string | null;
   next_update: string | null;
   entries: number | null;
 }
 
+export const isWithheld = ({ restore_time }: RevocationList): boolean => !!restore_time;
+
 /** The data is `null` if the user may not read it. */
-export type RevocationStatus = Resource<{ may_be_missing: boolean; lists: RevocationList[] } | null>;
+export type RevocationStatus = Resource<{ lists: RevocationList[] } | null>;
 
 interface StatusProps {
   mount: OpenMount;
@@ -61,26 +65,48 @@ export function useRevocationStatus(mount: OpenMount, areListsShown: boolean): R
   return useResource(load, [areListsShown], { keepPrevious: true });
 }
 
-export function RestoreWarning({ mount, status }: StatusProps) {
+export function RevocationWarnings({ mount, status }: StatusProps) {
   const [form, route] = [useOpenForm(), listRoute(mount)];
-  const waiting = status.data?.lists.filter((list) => list.may_be_missing) ?? [];
+  const waiting = status.data?.lists.filter(isWithheld) ?? [];
+  const imported = status.data?.lists.filter((list) => list.import_time) ?? [];
   const restoreTime = waiting[0]?.restore_time;
   const noun = route.toUpperCase();
-  async function confirmComplete() {
+  /** It confirms the import of this list's CA, or otherwise the restore. */
+  async function confirmComplete(list?: RevocationList) {
+    const body = list
+      ? { only: "import", issuer_ref: list.issuer || undefined }
+      : { only: imported.length > 0 ? "restore" : undefined };
     const isConfirmed = await confirm({
       title: "Confirm that no revocation is missing?",
-      message:
-        "A certificate that was revoked after the backup is then valid again. Confirm only if there is none, or you have revoked each one again.",
+      message: `A certificate that was revoked ${list ? "before the import" : "after the backup"} is then valid again. Confirm only if there is none, or you have revoked each one again.`,
       confirmLabel: "Confirm",
       isDangerous: true,
       typeToConfirm: mountPath(mount).slice(0, -1),
-      cli: caCommand(mount, "revocation confirm"),
-      action: () => writeSettings(`${mount.path}${route}/confirm`, { body: {}, namespace: mount.namespace }),
+      // The command confirms everything in the mount.
+      cli:
+        imported.length > (list ? 1 : 0) || (list && waiting.length > 0)
+          ? undefined
+          : caCommand(mount, "revocation confirm"),
+      action: () => writeSettings(`${mount.path}${route}/confirm`, { body, namespace: mount.namespace }),
     });
     if (!isConfirmed) return;
     toast("Confirmed that no revocation is missing.");
     status.reload();
   }
+  const buttons = (list?: RevocationList) => (
+    <div class="row wrap">
+      {mount.can(`${route}/import`, "update") && (
+        <Button size="small" href={formHref("import")}>
+          Import a {noun}
+        </Button>
+      )}
+      {mount.can(`${route}/confirm`, "update") && (
+        <Button size="small" onClick={() => confirmComplete(list)}>
+          {list ? "Confirm that nothing was revoked" : "Confirm that none is newer"}
+        </Button>
+      )}
+    </div>
+  );
   return (
     <>
       {status.error && (
@@ -93,25 +119,32 @@ export function RestoreWarning({ mount, status }: StatusProps) {
               The cluster was restored or recovered{restoreTime && ` at ${formatTime(Date.parse(restoreTime))}`}, and
               may have lost the latest revocations.{" "}
               {mount.kind === "ssh"
-                ? "This mount serves no KRL, so hosts learn of no new revocation,"
+                ? "This mount serves no KRL and no keys to trust, so hosts learn of no new revocation,"
                 : `This mount withholds ${plural(waiting.length, "CRL")}, and verifiers fail once their copy expires,`}{" "}
               until an operator imports the last published {noun} or confirms that none is newer.
             </p>
-            <div class="row wrap">
-              {mount.can(`${route}/import`, "update") && (
-                <Button size="small" href={formHref("import")}>
-                  Import a {noun}
-                </Button>
-              )}
-              {mount.can(`${route}/confirm`, "update") && (
-                <Button size="small" onClick={confirmComplete}>
-                  Confirm that none is newer
-                </Button>
-              )}
-            </div>
+            {buttons()}
           </div>
         </Banner>
       )}
+      {imported.map((list) => (
+        <Banner
+          key={list.issuer}
+          tone="warning"
+          title={
+            <SafeText
+              text={`${list.issuer ? `The imported CA ${list.issuer}` : "An imported CA"} awaits its last ${noun}`}
+            />
+          }
+        >
+          <div class="stack tight">
+            <p>
+              The published {noun} lacks what was revoked before the import, so those certificates are accepted again.
+            </p>
+            {buttons(list)}
+          </div>
+        </Banner>
+      ))}
       {form === "import" && <ImportDialog mount={mount} status={status} />}
     </>
   );
@@ -126,17 +159,28 @@ function ImportDialog({ mount, status }: StatusProps) {
     if (chosen.size > FILE_BYTES_MAX) throw new Error(`the file has more than ${formatBytes(FILE_BYTES_MAX)}`);
     const lists = readLists(route, new Uint8Array(await chosen.arrayBuffer()));
     const doubts: string[] = [];
+    let withheld: string[] = [];
     try {
       for (const list of lists) {
-        type Result = { data: { entries: number; added: number; may_be_missing: boolean; warning: string | null } };
+        type Result = {
+          data: {
+            entries: number;
+            added: number;
+            may_be_missing: boolean;
+            warning: string | null;
+            withheld_issuers?: string[];
+          };
+        };
         const options = { body: { [route]: list }, namespace: mount.namespace };
         const { data } = await vault<Result>(encodePath(`${mount.path}${route}/import`), options);
         toast(`Imported ${plural(data.entries, "entry", "entries")}. New: ${formatNumber(data.added)}.`);
+        withheld = data.withheld_issuers ?? [];
         if (data.may_be_missing) doubts.push(data.warning ?? "import a newer list, or confirm that none is newer");
       }
     } finally {
       status.reload();
     }
+    if (withheld.length > 0) doubts.push(`these issuers still wait for their CRL: ${withheld.join(", ")}`);
     if (doubts.length > 0) setWarnings(doubts);
     else closeForm();
   });
@@ -175,13 +219,13 @@ function ImportDialog({ mount, status }: StatusProps) {
   );
 }
 
-function ListState({ may_be_missing, published_time, next_update }: RevocationList) {
-  const isExpired = !!next_update && Date.parse(next_update) < Date.now();
-  const [label, tone] = may_be_missing
-    ? (["Withheld", "danger"] as const)
-    : isExpired
-      ? (["Expired", "danger"] as const)
-      : ([published_time ? "Published" : "Not published yet", published_time ? "success" : "neutral"] as const);
+function ListState({ list, isOverdue }: { list: RevocationList; isOverdue: boolean }) {
+  const [label, tone] =
+    isWithheld(list) || isOverdue
+      ? ([isWithheld(list) ? "Withheld" : "Overdue", "danger"] as const)
+      : list.import_time
+        ? (["May be incomplete", "warning"] as const)
+        : ([list.published_time ? "Published" : "Not published yet", "neutral"] as const);
   return (
     <Badge tone={tone} dot>
       {label}
@@ -191,8 +235,14 @@ function ListState({ may_be_missing, published_time, next_update }: RevocationLi
 
 const optionalTime = (time: string | null) => (time ? <Time ms={Date.parse(time)} /> : <None />);
 
-/** `nameOf` gives the name to show for a list's issuer. */
-export function ListsCard({ mount, status, nameOf }: StatusProps & { nameOf: (issuer: string) => string }) {
+interface ListsCardProps extends StatusProps {
+  /** The name to show for a list's issuer. */
+  nameOf: (issuer: string) => string;
+  /** The issuers whose CRLs the node reports as overdue. */
+  overdue?: string[] | undefined;
+}
+
+export function ListsCard({ mount, status, nameOf, overdue = [] }: ListsCardProps) {
   const isSsh = mount.kind === "ssh";
   const saving = useAction(async ({ issuer }: RevocationList) => {
     const [route, fileName] = isSsh
@@ -215,7 +265,7 @@ export function ListsCard({ mount, status, nameOf }: StatusProps & { nameOf: (is
           label="Revocation lists"
           columns={[
             { header: isSsh ? "List" : "CRL of", cell: ({ issuer }) => <RowName text={nameOf(issuer)} /> },
-            { header: "State", cell: (list) => <ListState {...list} /> },
+            { header: "State", cell: (list) => <ListState list={list} isOverdue={overdue.includes(list.issuer)} /> },
             {
               header: "Entries",
               from: 640,
@@ -228,7 +278,7 @@ export function ListsCard({ mount, status, nameOf }: StatusProps & { nameOf: (is
               width: "56px",
               align: "right",
               cell: (list) =>
-                !list.may_be_missing && (
+                !isWithheld(list) && (
                   <Button
                     variant="ghost"
                     size="small"

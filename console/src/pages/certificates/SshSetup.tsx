@@ -58,7 +58,7 @@ export function SshSetupDialog({ path: initialPath, onDone }: { path: string; on
     if (roles.length === 0) throw new Error("enter at least one user name or domain");
     const existing = (await loadMounts()).find((other) => other.namespace === namespace && other.path === mount.path);
     if (existing && existing.kind !== "ssh") throw new Error(`${mount.path} is a mount of the type ${existing.kind}`);
-    const hasCa = existing && (await fetchFile(mount, "public_keys").catch(ignoreStatus(404)));
+    const hasCa = existing && (await fetchFile(mount, "public_key").catch(ignoreStatus(404)));
     const writes: [string, Settings][] = [];
     if (!existing) writes.push([creationRoute("mounts", mount.path.slice(0, -1)), { type: "ssh" }]);
     if (!hasCa) writes.push([`${mount.path}config/ca`, { key_type: "ed25519" }]);

@@ -8,6 +8,7 @@ import { download } from "../../lib/bytes";
 import { type Argument, command, option } from "../../lib/shell";
 import { includesCapability, listKeys, ownCapabilities } from "../access/scope";
 import { loadMergedRules, policyPaths } from "../secrets/policyPaths";
+import { describeSshSerial } from "./target";
 
 export type Engine = "pki" | "ssh";
 
@@ -34,6 +35,9 @@ export interface OpenMount extends Mount {
 
 /** The name of the mount's revocation list, in its routes and fields. */
 export const listRoute = ({ kind }: MountLocation) => (kind === "ssh" ? "krl" : "crl");
+
+export const shownSerial = ({ kind }: MountLocation, serial: string): string =>
+  kind === "ssh" ? describeSshSerial(serial) : serial;
 
 /** With a slash, a request would reach another route. */
 export const isRoleName = (name: string): boolean => /^[^/]+$/.test(name) && name !== "." && name !== "..";

@@ -2,16 +2,23 @@
 
 import { ignoreStatus } from "../../api/errors";
 import { confirm, toast } from "../../components";
+import { useRoute } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { Code } from "../access/parts";
 import { SettingsDialog, writeSettings } from "../access/SettingsDialog";
-import type { Settings } from "../access/settings";
-import { caCommand, fetchFile, mountName, type OpenMount } from "./model";
+import type { Option, Settings } from "../access/settings";
+import { caCommand, fetchFile, mountName, type OpenMount, shownSerial } from "./model";
 import { type Certificate, titleOf } from "./search";
-import { isCaCertificate, parseTarget, type Target } from "./target";
+import { isCaCertificate, parseTarget, rejectAmbiguousSshSerial, type Target } from "./target";
 
 const revokeCommand = (mount: OpenMount, target: Target) =>
-  caCommand(mount, "revoke", "certificate" in target ? "FILE" : option("--serial", target.serial_number || "SERIAL"));
+  caCommand(
+    mount,
+    "revoke",
+    "certificate" in target
+      ? "FILE"
+      : [option("--serial", target.serial_number || "SERIAL"), option("--issuer", target.issuer_ref)],
+  );
 
 /** Text that is pasted by mistake must not leave the browser if it has a private key. */
 export function rejectPrivateKey(text: string): void {
@@ -35,12 +42,12 @@ export async function confirmRevocation(mount: OpenMount, target: Target, known?
     title: name ? `Revoke the certificate for ${name}?` : `Revoke this ${isCa ? "CA " : ""}certificate?`,
     message: (
       <div class="stack tight">
-        {"serial_number" in target && <Code text={target.serial_number} />}
+        {"serial_number" in target && <Code text={shownSerial(mount, target.serial_number)} />}
         <p>
-          {isCa && "This also invalidates every certificate that this CA has issued. "}
+          {isCa && "This also invalidates every certificate that this CA has issued, and stops it from issuing. "}
           {mount.kind === "ssh"
             ? "A host rejects it once it has fetched the KRL. Open sessions continue."
-            : "Verifiers that check the CRL or OCSP reject it once their cached copy is replaced."}{" "}
+            : "Conclave rejects it immediately, and verifiers that check the CRL or OCSP once their cached copy is replaced."}{" "}
           This cannot be undone.
         </p>
       </div>
@@ -62,29 +69,50 @@ export async function confirmRevocation(mount: OpenMount, target: Target, known?
   return time;
 }
 
-const targetOf = ({ target }: Settings) => parseTarget(String(target ?? ""));
+/** A certificate names its own issuer. */
+function targetOf({ target, issuer }: Settings): Target {
+  const parsed = parseTarget(String(target ?? ""));
+  return "serial_number" in parsed && issuer ? { ...parsed, issuer_ref: String(issuer) } : parsed;
+}
 
-export function RevokeDialog({ mount, onRevoked }: { mount: OpenMount; onRevoked: () => void }) {
+interface RevokeDialogProps {
+  mount: OpenMount;
+  /** Without any, the user types a name. */
+  issuers: Option[];
+  onRevoked: () => void;
+}
+
+export function RevokeDialog({ mount, issuers, onRevoked }: RevokeDialogProps) {
+  const [serial, isSsh] = [useRoute().query.get("serial"), mount.kind === "ssh"];
   async function save(body: Settings) {
     rejectPrivateKey(String(body.target));
-    return (await confirmRevocation(mount, targetOf(body))) === undefined ? false : onRevoked();
+    const target = targetOf(body);
+    if (isSsh && "serial_number" in target) rejectAmbiguousSshSerial(target.serial_number);
+    return (await confirmRevocation(mount, target)) === undefined ? false : onRevoked();
   }
   return (
     <SettingsDialog
       title="Revoke a certificate"
       submitLabel="Continue"
       path={`${mount.path}revoke`}
+      initial={serial ? { target: (isSsh ? "0x" : "") + serial } : {}}
       common={[
         {
           name: "target",
           kind: "pem",
           label: "Serial number or certificate",
-          description:
-            mount.kind === "ssh"
-              ? "The number is hexadecimal, or decimal as sshd logs it. If the inventory lacks the certificate, paste the certificate itself."
-              : "The number is hexadecimal. If the inventory lacks the certificate, paste the certificate itself. Of a chain, the first is revoked.",
+          description: isSsh
+            ? "The number is hexadecimal after `0x`, or decimal as sshd logs it."
+            : "The number is hexadecimal. Of a chain, the first certificate is revoked.",
           placeholder: "",
           isRequired: true,
+        },
+        {
+          name: "issuer",
+          kind: "text",
+          label: "Signed by",
+          description: "Needed only for a serial number that the inventory lacks.",
+          options: issuers.length > 0 ? [{ value: "", label: "The issuer in the inventory" }, ...issuers] : undefined,
         },
       ]}
       hasOwnFields

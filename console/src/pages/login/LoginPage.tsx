@@ -141,8 +141,7 @@ function LoginForm({ listed, hasEnded, showsCli, onNamespace }: LoginFormProps) 
   const usual = METHODS.filter(({ value }) => listed.some(({ type }) => type === value));
   // Unlisted methods may exist, and the node does not reveal them before a login.
   const offered = METHODS.filter(
-    (entry) =>
-      offersAll || usual.length === 0 || usual.includes(entry) || ["token", firstMethod, method].includes(entry.value),
+    (entry) => offersAll || usual.includes(entry) || ["token", firstMethod, method].includes(entry.value),
   );
   const takesPassword = method === "userpass" || method === "ldap";
   // The redirect to the provider would lose the work. All tabs share the session.

@@ -9,13 +9,14 @@ import { useSession } from "../../api/session";
 import { Async, Button, Card, EmptyState, Icon, Page, SafeText, Time } from "../../components";
 import { type Resource, useResource } from "../../lib/hooks";
 import { href } from "../../lib/router";
+import { loadHealth } from "../certificates/health";
 import type { BackupStatus } from "../cluster/Backups";
 import { useMonitor } from "../cluster/monitor";
 import type { EffectsStatus } from "../credentials/Pause";
 import { pathHref, secretHref, splitName } from "../secrets/paths";
 import { loadMergedRules, policyPaths } from "../secrets/policyPaths";
 import { Attention } from "./Attention";
-import { type CertificateStatus, certificateChecks } from "./certificateChecks";
+import { certificateChecks } from "./certificateChecks";
 import {
   backupCheck,
   clusterCheck,
@@ -57,9 +58,7 @@ export function OverviewPage() {
   const exposure = useResourceIf(can_audit, (signal) => loadExposure(caller, isExposureRequested.current, signal));
   const devices = useResourceIf(can_operate, listWaitingDevices);
   const backup = useResourceIf(can_operate, (signal) => native<BackupStatus>("backup/status", { signal }));
-  const certificates = useResourceIf(can_operate && hasCas, (signal) =>
-    native<CertificateStatus>("engine-certificates", { signal }),
-  );
+  const certificates = useResourceIf(can_operate, loadHealth);
   const hasEffects = mounts.some(hasExternalEffects);
   const effects = useResourceIf(can_operate && hasEffects, (signal) =>
     native<EffectsStatus>("external-effects", { signal }),
@@ -75,7 +74,7 @@ export function OverviewPage() {
     ...(can_audit
       ? [exposureCheck(exposure.isLoading ? { ...exposure, data: undefined } : exposure, checkExposureAgain)]
       : []),
-    ...(can_operate && hasCas ? certificateChecks(certificates, mounts) : []),
+    ...(can_operate ? certificateChecks(certificates, mounts) : []),
     ...(can_operate && hasEffects ? effectChecks(effects, mounts) : []),
     ...(can_operate ? [deviceCheck(devices), backupCheck(backup)] : []),
   ];

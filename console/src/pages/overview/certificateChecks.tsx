@@ -1,4 +1,4 @@
-// The overview's findings about the CAs of PKI and SSH mounts, and their certificates.
+// The overview's findings about the CAs of PKI and SSH mounts, their certificates, and the node's own.
 
 import { Award } from "lucide";
 import type { Mount } from "../../api/mounts";
@@ -6,39 +6,34 @@ import { SafeText, Time } from "../../components";
 import { plural } from "../../lib/format";
 import type { Resource } from "../../lib/hooks";
 import { href, type QueryValues } from "../../lib/router";
+import type { CertificateHealth, IssuerReference } from "../certificates/health";
 import { caPathHref } from "../certificates/links";
+import { Sentence } from "../tasks/text";
 import { type Check, check, type Outcome } from "./checks";
 
 /** The node cuts each list off here. */
 const LISTED_MAX = 100;
+/** A mount's page has the advice for each of its problems. */
+const ADVICE_MAX = 3;
 
-interface IssuerProblem {
-  /** With the namespace. */
-  mount: string;
-  issuer: string;
-}
-
-/** The response of `engine-certificates`. */
-export interface CertificateStatus {
-  expiring_issuers: (IssuerProblem & { not_after_ms: number; revoked_in: string | null })[];
-  stale_lists: (IssuerProblem & { next_update_ms: number | null })[];
-  missing_revocations: (IssuerProblem & { restored_ms: number })[];
-  without_successor_count: number;
-  without_successor: { mount: string; serial_number: string; name: string; not_after_ms: number }[];
-  unreadable_mounts: string[];
-  time_ms: number;
-}
+/** The check and the summary for each kind of problem. */
+const PROBLEM_KINDS = new Map([
+  ["issuer", ["Issuers", "issuer needs a successor", "issuers need a successor"] as const],
+  ["role", ["Roles", "role cannot issue", "roles cannot issue"] as const],
+  ["url", ["URLs", "published URL has no route", "published URLs have no route"] as const],
+  ["import", ["Imports", "imported CA awaits its revocations", "imported CAs await their revocations"] as const],
+  ["tls", ["TLS", "certificate of this node needs renewal", "certificates of this node need renewal"] as const],
+]);
 
 /** One check for each kind of problem, or a single one if there is none. */
-export function certificateChecks(status: Resource<CertificateStatus>, mounts: readonly Mount[]): Check[] {
+export function certificateChecks(status: Resource<CertificateHealth>, mounts: readonly Mount[]): Check[] {
   const problems = status.data && !status.error ? findProblems(status.data, mounts) : [];
   if (problems.length > 0) return problems.map((problem) => ({ icon: Award, ...problem }));
-  const summary =
-    "No issuer is about to expire or has a chain revoked in its namespace, no CRL is overdue, and no renewal is late";
+  const summary = "No problem with chains, roles, URLs, revocation lists or renewals";
   return [check("Certificates", Award, status, () => ({ state: "clear", summary }))];
 }
 
-function findProblems(status: CertificateStatus, mounts: readonly Mount[]): (Outcome & { name: string })[] {
+function findProblems(status: CertificateHealth, mounts: readonly Mount[]): (Outcome & { name: string })[] {
   const { expiring_issuers: issuers, stale_lists: stale, missing_revocations: missing, unreadable_mounts } = status;
   const link = (mount: string, query: QueryValues) => caPathHref(mount, mounts, query) ?? href("/access/mounts");
   const count = ({ length }: unknown[], one: string, many: string) =>
@@ -49,16 +44,40 @@ function findProblems(status: CertificateStatus, mounts: readonly Mount[]): (Out
     </>
   );
   const expiry = (timeMs: number) => note(timeMs < status.time_ms ? "Expired" : "Expires", timeMs);
-  const item = ({ mount, issuer }: IssuerProblem) => ({
+  const item = ({ mount, issuer }: IssuerReference) => ({
     label: issuer ? `${issuer} in ${mount}` : mount,
     href: link(mount, { tab: "issuers" }),
   });
+  function ofKind(kind: string): Outcome & { name: string } {
+    const listed = status.problems?.filter((problem) => problem.kind === kind) ?? [];
+    const [name, one, many] = PROBLEM_KINDS.get(kind) ?? [
+      kind,
+      "problem with certificates",
+      "problems with certificates",
+    ];
+    const isBroken =
+      kind === "issuer"
+        ? issuers.some(({ not_after_ms, revoked_in }) => revoked_in || not_after_ms < status.time_ms)
+        : kind === "role" || kind === "url";
+    return {
+      name,
+      state: isBroken ? "danger" : "warning",
+      summary: count(listed, one, many),
+      detail: <Sentence text={[...new Set(listed.map(({ advice }) => advice))].slice(0, ADVICE_MAX).join(" ")} />,
+      items: listed.map(({ mount, message }) => ({
+        label: message,
+        href: mount ? link(mount, { tab: "issuers" }) : href("/cluster"),
+      })),
+    };
+  }
   const problems: (false | (Outcome & { name: string }))[] = [
     missing.length > 0 && {
       name: "Revocations",
       state: "danger",
       summary: "Revocations may be missing after a restore",
-      detail: "These lists are withheld until you import the last published one, or confirm that none is newer.",
+      detail: (
+        <Sentence text="These lists are withheld until you import the last published one, or confirm that none is newer. `conclave pki revocation settle` does that for all mounts." />
+      ),
       items: missing.map((list) => ({ ...item(list), note: note("Restored", list.restored_ms) })),
     },
     stale.length > 0 && {
@@ -71,25 +90,12 @@ function findProblems(status: CertificateStatus, mounts: readonly Mount[]): (Out
         note: timeMs === null ? "Never published" : expiry(timeMs),
       })),
     },
-    issuers.length > 0 && {
-      name: "Issuers",
-      state: issuers.some(({ not_after_ms, revoked_in }) => revoked_in || not_after_ms < status.time_ms)
-        ? "danger"
-        : "warning",
-      summary: `${count(issuers, "issuer needs", "issuers need")} a successor`,
-      items: issuers.map((issuer) => ({
-        ...item(issuer),
-        note: issuer.revoked_in ? (
-          <SafeText text={`Chain revoked in ${issuer.revoked_in}`} />
-        ) : (
-          expiry(issuer.not_after_ms)
-        ),
-      })),
-    },
+    ...[...new Set(status.problems?.map(({ kind }) => kind))].map(ofKind),
+    !status.problems && { name: "Chains", state: "unknown", summary: "The responding node is too old to check them" },
     status.without_successor_count > 0 && {
       name: "Renewals",
       state: "warning",
-      summary: `${plural(status.without_successor_count, "certificate expires", "certificates expire")} soon without a successor`,
+      summary: `${plural(status.without_successor_count, "certificate was", "certificates were")} not renewed`,
       count: status.without_successor_count,
       items: status.without_successor.map(({ mount, name, serial_number: serial, not_after_ms }) => ({
         label: `${name} in ${mount}`,

@@ -117,22 +117,17 @@ export function exposureCheck(exposure: Resource<Exposure>, checkAgain: () => vo
   return check("Exposure", Radar, exposure, ({ people, unknown }) => {
     const exposed = people.filter(({ toRotate }) => toRotate > 0);
     const action = people.length > 0 && { label: "Check again", onClick: checkAgain };
-    const writtenCount = people.reduce((sum, { written }) => sum + written, 0);
-    const written =
-      writtenCount > 0 &&
-      `Offboarded people wrote ${plural(writtenCount, "secret")} whose values may be in use: see the checklists on their offboarding pages`;
-    const doubts = [written, unknown].filter(Boolean).join(". ") || undefined;
     if (exposed.length > 0) {
       return {
         state: "danger",
         summary: `${plural(exposed.length, "offboarded person knows", "offboarded people know")} values that are or may be in use`,
-        detail: doubts,
-        items: exposed.map(({ id, name, toRotate, checkedMs, certificate_principals }) => ({
+        detail: unknown && <SafeText text={unknown} />,
+        items: exposed.map(({ id, name, toRotate, checkedMs, questions }) => ({
           label: name,
-          // A report covers one identity.
-          href: certificate_principals
-            ? href("/people/offboard", { id })
-            : href("/reports/exposure", { identity: `entity:${id}` }),
+          href:
+            questions !== undefined
+              ? href("/people/offboard", { id })
+              : href("/reports/exposure", { identity: `entity:${id}` }),
           note: (
             <>
               {plural(toRotate, "secret")} to rotate, as of <Time ms={checkedMs} />
@@ -142,11 +137,20 @@ export function exposureCheck(exposure: Resource<Exposure>, checkAgain: () => vo
         action,
       };
     }
-    if (doubts) return { state: "unknown", summary: doubts, action };
+    const open = people.filter(({ questions }) => questions);
+    if (open[0]) {
+      const names = open[0].name + (open.length > 1 ? ` and ${plural(open.length - 1, "other")}` : "");
+      return {
+        state: "unknown",
+        summary: <SafeText text={`The offboarding of ${names} has open questions`} />,
+        action: { label: "Review", href: href("/people/offboard", { id: open[0].id }) },
+      };
+    }
+    if (unknown) return { state: "unknown", summary: <SafeText text={unknown} />, action };
     if (people.length === 0) return { state: "clear", summary: "Nobody is offboarded" };
     const summary = (
       <>
-        What offboarded people read is rotated, as of{" "}
+        What offboarded people know is rotated, as of{" "}
         <Time ms={Math.min(...people.map(({ checkedMs }) => checkedMs))} />
       </>
     );
@@ -190,19 +194,20 @@ export function backupCheck(backup: Resource<BackupStatus>): Check {
   });
 }
 
-/** The alerts that a finding of another check repeats in more detail, with the name of that check. */
-const DETAILED_BY = new Map([
+/** The alerts that a finding of another check repeats in more detail, each with the names of those checks. */
+const DETAILED_BY = [
   ["ConclaveRotationOverdue", "Rotation"],
   ["ConclaveBackupOverdue", "Backups"],
   ["ConclaveBackupFailing", "Backups"],
   ["ConclaveRevocationsMayBeMissing", "Revocations"],
   ["ConclaveRevocationListStale", "CRLs"],
   ["ConclaveIssuerExpiring", "Issuers"],
+  ["ConclaveCertificateProblems", "Roles", "URLs", "Imports", "TLS"],
   ["ConclaveCertificatesNotRenewed", "Renewals"],
   ["ConclaveExternalEffectsPaused", "Pause"],
   ["ConclaveCleanUpOverdue", "Clean-ups"],
   ["ConclavePasswordRotationFailing", "Password rotations"],
-]);
+];
 
 /** An alert stays unless one of the `others` reports it: an operator may not see the secret that is overdue. */
 export function clusterCheck({ stream, cluster }: Monitor, others: readonly Check[]): Check {
@@ -210,7 +215,8 @@ export function clusterCheck({ stream, cluster }: Monitor, others: readonly Chec
   const error = "error" in stream ? stream.error : undefined;
   const resource = { data: cluster, error, isLoading: false, reload: () => location.reload() };
   return check("Cluster", Server, resource, ({ nodes, problems: all }) => {
-    const problems = all.filter(({ alert }) => !findings.some(({ name }) => name === DETAILED_BY.get(alert)));
+    const repeated = DETAILED_BY.filter(([, ...names]) => findings.some(({ name }) => names.includes(name)));
+    const problems = all.filter(({ alert }) => !repeated.some(([name]) => name === alert));
     if (problems.length === 0)
       return {
         state: "clear",

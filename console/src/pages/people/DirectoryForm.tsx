@@ -8,7 +8,7 @@ import { announce } from "../tasks/PlanDialog";
 import { useTaskScope } from "../tasks/scope";
 import { FormSection, MoreOptions, TaskFlow, useDraft } from "../tasks/TaskFlow";
 import { Code } from "../tasks/text";
-import type { Directory } from "./model";
+import { type Directory, memberId, memberName, memberText, reviewedMember } from "./model";
 import { ssoHref } from "./parts";
 import { AdministratorsSection } from "./SsoForm";
 
@@ -38,6 +38,7 @@ const initialSettings = (directory: Directory | undefined) => ({
   userFilter: directory?.user_filter ?? "",
   groupFilter: directory?.group_filter ?? "",
   adminGroups: directory?.admin_groups ?? [],
+  adminUsers: directory?.admin_users?.map((user, _, all) => memberText(user, all)) ?? [],
   path: directory?.path ?? "",
   hasSameUsers: false,
 });
@@ -54,6 +55,10 @@ const toRequest = (settings: Settings) => ({
   user_filter: settings.userFilter.trim() || null,
   group_filter: settings.groupFilter.trim() || null,
   admin_groups: filledIn(settings.adminGroups),
+  admin_users:
+    filledIn(settings.adminUsers).length > 0 || settings.stored?.admin_users
+      ? filledIn(settings.adminUsers).map((text) => memberId(text, settings.stored?.admin_users))
+      : undefined,
   path: settings.path.trim() || null,
   same_users: settings.hasSameUsers,
 });
@@ -73,6 +78,8 @@ const cliOptions = (request: Request, stored: Directory | undefined) => [
   request.group_filter !== stored?.group_filter && option("--group-filter", request.group_filter),
   request.admin_groups.map((group) => option("--admin-group", group)),
   request.admin_groups.length === 0 && !!stored?.admin_groups.length && "--no-admin-group",
+  request.admin_users?.map((user) => option("--admin-user", user)),
+  request.admin_users?.length === 0 && "--no-admin-user",
   request.path !== (stored?.path ?? DEFAULT_PATH) && option("--auth-mount", request.path),
   request.same_users && "--same-users",
 ];
@@ -94,9 +101,15 @@ export function DirectoryForm({ directory, onDone }: { directory?: Directory | u
   return (
     <TaskFlow
       draft={draft}
-      send={({ isDryRun, isRepeat }) => {
+      send={({ isDryRun, isRepeat }, plan?: DirectoryResult) => {
         const revision = isRepeat ? null : stored?.revision;
-        return task<DirectoryResult>("sso/ldap/setup", scope.namespace, { ...request, revision, dry_run: isDryRun });
+        const admin_users = plan?.directory.admin_users?.map(reviewedMember) ?? request.admin_users;
+        return task<DirectoryResult>("sso/ldap/setup", scope.namespace, {
+          ...request,
+          admin_users,
+          revision,
+          dry_run: isDryRun,
+        });
       }}
       cli={scope.command("sso ldap setup", undefined, cliOptions(request, stored))}
       submitLabel={stored ? "Save changes" : "Set up single sign-on"}
@@ -179,7 +192,18 @@ export function DirectoryForm({ directory, onDone }: { directory?: Directory | u
           </Checkbox>
         )}
       </FormSection>
-      <AdministratorsSection groups={value.adminGroups} onGroups={(adminGroups) => change({ adminGroups })} />
+      <AdministratorsSection groups={value.adminGroups} onGroups={(adminGroups) => change({ adminGroups })}>
+        {stored && (
+          <TextRows
+            legend="Named administrators"
+            noun="administrator"
+            hint="They must have logged in once."
+            placeholder="ada"
+            rows={value.adminUsers}
+            onRows={(adminUsers) => change({ adminUsers })}
+          />
+        )}
+      </AdministratorsSection>
     </TaskFlow>
   );
 }
@@ -196,6 +220,10 @@ export function DirectorySummary({ directory }: { directory: Directory }) {
             ["Trusted CAs", directory.ca ? "The given certificate" : "The system's"],
             ["Bind DN", <Code text={directory.bind_dn} />],
             ["Administrators", groups.length > 0 ? <SafeText text={groups.join(", ")} /> : "No group"],
+            !!directory.admin_users && [
+              "Named administrators",
+              <SafeText text={directory.admin_users.map(memberName).join(", ")} />,
+            ],
           ]}
         />
       </Card>

@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 import { hasStatus } from "../../api/errors";
 import { printedPath } from "../../api/names";
 import { useSession } from "../../api/session";
-import { forgetExposure } from "../../api/storage";
+import { forgetExposure, ruledOut, storeRuledOut } from "../../api/storage";
 import { type TaskReport, task } from "../../api/tasks";
 import {
   Badge,
@@ -37,7 +37,7 @@ import { type LinkChange, LinkDialog, type Question, Questions } from "./linking
 import type { Person } from "./model";
 import { breadcrumbsTo, PersonStatus } from "./parts";
 
-interface Offboarding extends TaskReport {
+export interface Offboarding extends TaskReport {
   person: Person;
   token_count: number;
   revoked: Credential[];
@@ -77,7 +77,12 @@ const REMAINING_KINDS = new Map([
 export function OffboardPage() {
   const scope = useTaskScope();
   const id = useRoute().query.get("id") ?? "";
-  const [decisions, setDecisions] = useState<Decisions>({});
+  const [decisions, setDecisions] = useState<Decisions>(() => ({ rule_out: ruledOut(id) }));
+  function decide(fields: Decisions) {
+    const changed = { ...decisions, ...fields };
+    storeRuledOut(id, changed.rule_out);
+    setDecisions(changed);
+  }
   const state = useResource(
     (signal) =>
       task<Offboarding>("people/offboard", scope.namespace, { person: id, ...decisions, dry_run: true }, signal),
@@ -97,7 +102,7 @@ export function OffboardPage() {
         <Flow
           report={state.data}
           decisions={decisions}
-          onDecide={(fields) => setDecisions({ ...decisions, ...fields })}
+          onDecide={decide}
           onResult={(result) => state.update(() => result)}
           isChecking={state.isLoading}
           onCheck={state.reload}

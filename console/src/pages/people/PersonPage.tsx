@@ -3,6 +3,7 @@
 import { KeyRound, Link, Trash2, Unlink, UserCheck, UserX } from "lucide";
 import { useState } from "preact/hooks";
 import { useSession } from "../../api/session";
+import { storeRuledOut } from "../../api/storage";
 import { task } from "../../api/tasks";
 import { Badge, Banner, Button, Card, Menu, Page, Properties, SafeText, Time } from "../../components";
 import { useResource } from "../../lib/hooks";
@@ -33,6 +34,8 @@ interface Membership {
   state?: "active" | keyof typeof INACTIVE_STATES;
   /** The auth method that reports it. */
   provider?: string | null;
+  /** Its name at that provider. */
+  provider_group?: string | null;
   confirmed_ms?: number | null;
   ends_ms?: number | null;
 }
@@ -222,7 +225,8 @@ function Facts({ details, onLink }: { details: PersonDetails; onLink: (change: L
   );
 }
 
-function GroupLine({ id, name, is_external, state = "active", provider, confirmed_ms, ends_ms }: Membership) {
+function GroupLine(membership: Membership) {
+  const { id, name, is_external, state = "active", provider, provider_group, confirmed_ms, ends_ms } = membership;
   const scope = useTaskScope();
   const team = !is_external && name?.startsWith(TEAM_PREFIX) && name.slice(TEAM_PREFIX.length);
   const [inactive, explanation] = state === "active" ? [] : (INACTIVE_STATES[state] ?? [state]);
@@ -234,7 +238,7 @@ function GroupLine({ id, name, is_external, state = "active", provider, confirme
             <SafeText text={team} />
           </a>
         ) : (
-          <SafeText text={name ?? id} />
+          <SafeText text={provider_group ?? name ?? id} />
         )}
         {provider && (
           <span class="muted small">
@@ -268,7 +272,10 @@ function PersonDialog(props: { dialog: OpenDialog; person: Person; onDone: () =>
         confirmLabel="Enable"
         cli={scope.command("user enable", person.id)}
         doneMessage={`Enabled ${person.name}.`}
-        onDone={onDone}
+        onDone={() => {
+          storeRuledOut(person.id, undefined);
+          onDone();
+        }}
         onClose={onClose}
       >
         They can log in again, with the access that they had. Revoked credentials stay revoked.

@@ -13,7 +13,7 @@ import { ListCard } from "../tasks/ListCard";
 import { PlanDialog } from "../tasks/PlanDialog";
 import { ObjectsCard, Pending, StateBadge, StateBanner } from "../tasks/report";
 import { useTaskScope } from "../tasks/scope";
-import { groupsOf, type Team } from "./model";
+import { groupsOf, memberName, type Team } from "./model";
 import { breadcrumbsTo, PeopleTabs, PersonName } from "./parts";
 
 const COLUMNS: Column<Team>[] = [
@@ -36,7 +36,7 @@ function describeMembers(team: Team): string {
   const parts = [
     groups.length > 0 && (groups.length === 1 ? `Group ${groups[0]?.name}` : plural(groups.length, "group")),
     users.length > 0 &&
-      (users.length <= 2 ? users.map(({ name }) => name).join(", ") : plural(users.length, "person", "people")),
+      (users.length <= 2 ? users.map(memberName).join(", ") : plural(users.length, "person", "people")),
   ];
   return parts.filter(Boolean).join(", ") || "None";
 }

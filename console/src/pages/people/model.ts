@@ -96,6 +96,7 @@ export interface Directory extends SetupStatus {
   user_filter: string;
   group_filter: string;
   admin_groups: string[];
+  admin_users?: Member[];
   path: string;
 }
 

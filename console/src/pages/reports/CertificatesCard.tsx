@@ -1,7 +1,7 @@
-// The certificates in an exposure report. They stay valid when the credential that obtained them is revoked.
+// The certificates and ACME accounts in an exposure report. They stay valid when the credential that obtained them is revoked.
 
 import { useMounts } from "../../api/mounts";
-import { Badge, Card, type Column, SafeText, Table, Time } from "../../components";
+import { Badge, Card, Cli, type Column, SafeText, Table, Time } from "../../components";
 import { plural } from "../../lib/format";
 import { caPathHref } from "../certificates/links";
 import type { ExposureRow } from "./checklist";
@@ -13,6 +13,9 @@ const EXPIRED = "expired certificates";
 
 export const isCertificate = ({ kind, action, detail }: ExposureRow): boolean =>
   kind === "credential" && action === "use" && (detail === EXPIRED || DETAIL.test(detail ?? ""));
+
+export const isAcmeCredential = ({ kind, detail }: ExposureRow): boolean =>
+  kind === "credential" && /^ACME (account|binding key) \S+$/.test(detail ?? "");
 
 const expiryOf = ({ explanation }: ExposureRow) => /^expires (\d[^;]*);/.exec(explanation ?? "")?.[1];
 
@@ -51,6 +54,25 @@ const COLUMNS: Column<ExposureRow>[] = [
     cell: (row) => expiryOf(row) && <Time ms={Date.parse(expiryOf(row) ?? "")} />,
   },
 ];
+
+const ACME_COLUMNS: Column<ExposureRow>[] = [
+  {
+    header: "Credential",
+    cell: ({ detail, explanation }) => (
+      <div class="stack tight breakable">
+        <SafeText text={detail ?? ""} />
+        {explanation?.startsWith("revoke: ") && <Cli command={explanation.slice("revoke: ".length)} />}
+      </div>
+    ),
+  },
+  ...COLUMNS.filter(({ header }) => header === "Mount" || header === "Status"),
+];
+
+export const AcmeCard = ({ rows }: { rows: readonly ExposureRow[] }) => (
+  <Card flush title="ACME" description="Revoke these first, because they can obtain more certificates.">
+    <Table label="ACME" columns={ACME_COLUMNS} rows={rows} rowKey={({ path, detail }) => `${path} ${detail}`} />
+  </Card>
+);
 
 export function CertificatesCard({ rows }: { rows: readonly ExposureRow[] }) {
   const mounts = useMounts();

@@ -41,7 +41,7 @@ import { hasGaps } from "../audit/entry";
 import { PERIODS, withValue } from "../audit/FilterBar";
 import { ALL_TIME, CREDENTIAL_ERROR, looksLikeCredential, toSelection } from "../audit/filters";
 import { secretHref } from "../secrets/paths";
-import { CertificatesCard, isCertificate } from "./CertificatesCard";
+import { AcmeCard, CertificatesCard, isAcmeCredential, isCertificate } from "./CertificatesCard";
 import { type ChecklistItem, type ExposureRow, isCaKeyCopy, isKeyCopy, toChecklist } from "./checklist";
 import { Meter, Path, ReportActions, ReportView, timeCell } from "./ReportView";
 
@@ -302,8 +302,12 @@ function Findings({
         ),
     [rows],
   );
-  const [certificates, others] = useMemo(
-    () => [activity.filter(isCertificate), activity.filter((row) => !isCertificate(row))],
+  const [acme, certificates, others] = useMemo(
+    () => [
+      activity.filter(isAcmeCredential),
+      activity.filter(isCertificate),
+      activity.filter((row) => !isCertificate(row) && !isAcmeCredential(row)),
+    ],
     [activity],
   );
   const openCount = checklist.filter((item) => item.mustRotate).length;
@@ -314,6 +318,7 @@ function Findings({
     return count > 0 ? `${formatNumber(count)}+` : "Unknown";
   };
   const cardsToRevokeIn = [
+    acme.some(mustRevoke) && "ACME",
     certificates.some(mustRevoke) && "Certificates",
     others.some(mustRevoke) && "Other activity",
   ].filter(Boolean);
@@ -394,6 +399,7 @@ function Findings({
           }
         />
       </Card>
+      {acme.length > 0 && <AcmeCard rows={acme} />}
       {certificates.length > 0 && <CertificatesCard rows={certificates} />}
       {others.length > 0 && (
         <Card

@@ -1,8 +1,10 @@
 // Effective access, and who gains and loses by a change. The node evaluates both with the ACLs that authorize requests.
 
+import { vault } from "../../api/client";
 import type { AccessChange, AccessChanges, EffectiveAccess, EffectiveRow } from "../../api/tasks";
 import { Badge, Banner, Card, SafeText, type Tone } from "../../components";
 import { formatNumber } from "../../lib/format";
+import { toError } from "../../lib/hooks";
 import { Code, Notices, Sentence } from "./text";
 
 const NAMES_SHOWN = 20;
@@ -43,6 +45,18 @@ export function EffectiveCard({ access }: { access: EffectiveAccess | undefined 
         ))}
       </ul>
     </Card>
+  );
+}
+
+/** Evaluates a change of a group or policy. It does not fail, because that would block a change that is allowed. */
+export function previewChange(
+  namespace: string,
+  query: { group: object } | { policy: { name: string; text: string } },
+  signal?: AbortSignal,
+): Promise<AccessChanges> {
+  return vault<{ data: AccessChanges }>("sys/internal/ui/access-changes", { namespace, body: { query }, signal }).then(
+    ({ data }) => data,
+    (error) => ({ changes: [], unknown: [toError(error).message] }),
   );
 }
 

@@ -105,7 +105,7 @@ export function Versions({ openKey: key }: { openKey: OpenKey }) {
         title="Versions"
         description={
           allowed.has("usage")
-            ? usage.data && `A version is in use if it was used in the last ${usage.data.in_use_days} days.`
+            ? usage.data && `A version is in use if it was used or exported in the last ${usage.data.in_use_days} days.`
             : "To see who uses them, you need read on this key's usage."
         }
         actions={
