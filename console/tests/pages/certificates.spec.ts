@@ -315,16 +315,20 @@ test("the inventory follows the cursor, and says none only at its end", async ({
   await expect(page.getByText("Name a person as user:NAME")).toBeVisible();
 });
 
-test("offboarding revokes the certificates that are selected", async ({ page, cluster }) => {
-  await cluster.vault("sys/policies/acl/ssh-users", { policy: allow("ssh/sign/user") });
+test("offboarding revokes their SSH certificates, and others that are selected", async ({ page, cluster }) => {
+  await cluster.vault("sys/policies/acl/ssh-users", { policy: allow("ssh/sign/user") + allow("pki/issue/services") });
   await cluster.vault("auth/userpass/users/leaver", { password: "demo", token_policies: "ssh-users" });
   const { auth } = await cluster.vault("auth/userpass/login/leaver", { password: "demo" });
   const { data } = await cluster.vault("ssh/sign/user", { public_key: SSH_KEY }, { token: auth.client_token });
+  await cluster.vault("pki/issue/services", { common_name: "leaver.shop.example" }, { token: auth.client_token });
   await logIn(page, cluster, "root", `/people/offboard?id=${auth.entity_id}`);
-  await page.getByRole("checkbox", { name: "Certificate SSH user certificate for deploy" }).check();
+  await page.getByRole("checkbox", { name: "leaver.shop.example" }).check();
   await button(page, "Offboard and revoke 1 credential").click();
   await typeAndConfirm(page, "leaver", "Offboard");
   await expect(page.getByText("leaver is locked out")).toBeVisible();
+  expect((await cluster.vault("pki/inventory?name=leaver.shop.example")).data.certificates).toMatchObject([
+    { state: "revoked" },
+  ]);
   expect((await cluster.vault("ssh/inventory?state=revoked")).data.certificates).toMatchObject([
     { serial_number: data.serial_number },
   ]);
