@@ -37,6 +37,7 @@ pub(super) struct Content {
     pub(super) extensions: Extensions,
     pub(super) signature_bits: u32,
     pub(super) use_pss: bool,
+    pub(super) enforce_rfc5280: bool,
     pub(super) warnings: Vec<String>,
 }
 
@@ -65,6 +66,7 @@ impl Content {
             },
             signature_bits: role.signature_bits,
             use_pss: role.use_pss,
+            enforce_rfc5280: role.enforce_rfc5280,
             warnings: Vec::new(),
         }
     }
@@ -104,7 +106,7 @@ impl Draft {
                 ..content.extensions
             },
         };
-        if self.role.role.enforce_rfc5280 {
+        if content.enforce_rfc5280 {
             enforce_rfc5280(&mut template)?;
         }
         self.preconditions.extend(self.role.unchanged);

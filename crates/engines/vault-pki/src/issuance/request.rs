@@ -209,6 +209,7 @@ pub(super) fn verbatim_content(fields: &Fields, csr: &CertificateRequest) -> Res
         },
         signature_bits: bits(fields, &SIGNATURE_BITS)?,
         use_pss: flag(fields, &USE_PSS)?,
+        enforce_rfc5280: false,
         warnings: Vec::new(),
     })
 }

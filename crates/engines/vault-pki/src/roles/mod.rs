@@ -15,6 +15,8 @@ pub(crate) mod names;
 mod profile;
 mod role;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use management::routes;
 pub(crate) use name_rules::NameRules;

@@ -1,7 +1,10 @@
 //! The check of a new certificate against its issuers.
 
 use super::{ALGORITHM, Ca, assert_rejected, ca_with_length, texts, vault_certificates};
-use crate::{AltNames, CertificateTemplate, Extension, Oid, Result};
+use crate::{
+    AltNames, CertificateTemplate, Extension, Name, Oid, OtherName, Policy, Result, Subject,
+    changed_restrictions, der, oid,
+};
 
 fn check(template: &CertificateTemplate, chain: &[&Ca]) -> Result<()> {
     let chain: Vec<_> = chain.iter().map(|ca| &ca.certificate).collect();
@@ -111,4 +114,93 @@ fn comparisons_have_a_limit() {
     let mut template = root.leaf("a");
     template.extensions.alt_names.dns_names = domains;
     assert_rejected(check(&template, &[&root]), "comparisons");
+}
+
+fn in_organization(organization: &str) -> Name {
+    Subject {
+        organization: texts(&[organization]),
+        ..Subject::default()
+    }
+    .to_name()
+}
+
+#[test]
+fn critical_constraints_on_subjects_and_principals_are_enforced() {
+    let principal = |name: &str| OtherName::parse(&format!("1.3.6.1.4.1.311.20.2.3;UTF8:{name}")).unwrap();
+    let directory = |name: Name| der::sequence(&[&der::encode(der::constructed(4), &[name.as_der()])]);
+    // A list of one name has the encoding of a subtree.
+    let domain = AltNames {
+        other_names: vec![principal("@a.test")],
+        ..AltNames::default()
+    };
+    let value = der::sequence(&[
+        &der::encode(
+            der::constructed(0),
+            &[&directory(in_organization("A Corp")), &domain.to_der().unwrap()],
+        ),
+        &der::encode(
+            der::constructed(1),
+            &[&directory(in_organization("A Corp").child("admin"))],
+        ),
+    ]);
+    let [root, lenient] = [true, false].map(|is_critical| {
+        let extension = Extension::new(oid::NAME_CONSTRAINTS, is_critical, value.clone());
+        Ca::new("Root", None, |extensions| extensions.verbatim.push(extension))
+    });
+    for (organization, common_name, user, is_allowed) in [
+        ("A Corp", "x", "u@a.test", true),
+        ("a  CORP", "x", "u@A.test", true),
+        ("", "", "u@a.test", true),
+        ("", "x", "u@a.test", false),
+        ("A Corps", "x", "u@a.test", false),
+        ("A Corp", "Admin", "u@a.test", false),
+        ("A Corp", "x", "u@ba.test", false),
+    ] {
+        let mut template = root.leaf("");
+        template.subject = in_organization(organization).child(common_name);
+        template.extensions.alt_names.other_names.push(principal(user));
+        assert_eq!(
+            check(&template, &[&root]).is_ok(),
+            is_allowed,
+            "{} {user}",
+            template.subject
+        );
+        assert_eq!(check(&template, &[&lenient]), Ok(()));
+    }
+    assert!(lenient.certificate.limitations()[0].contains("O=A Corp"));
+    let (root, lenient) = ([root.certificate], [lenient.certificate]);
+    assert_eq!(changed_restrictions(&root, &lenient).len(), 1);
+    assert_eq!(changed_restrictions(&lenient, &root).len(), 0);
+}
+
+#[test]
+fn a_required_policy_must_be_one_of_the_issuers() {
+    let policy = |text| Policy {
+        oid: Oid::parse(text).unwrap(),
+        cps: None,
+        notice: None,
+    };
+    let root = Ca::new("Root", None, |_| {});
+    for (distance, leaf_policy, is_allowed) in [
+        (0, Some("1.2.3"), true),
+        (0, Some("1.2.4"), false),
+        (1, None, false),
+        (2, None, true),
+    ] {
+        let ca = Ca::new("CA", Some(&root), |extensions| {
+            extensions.policies.push(policy("1.2.3"));
+            extensions.verbatim.push(Extension::new(
+                oid::POLICY_CONSTRAINTS,
+                true,
+                vec![0x30, 3, 0x80, 1, distance],
+            ));
+        });
+        let mut template = ca.leaf("a");
+        template.extensions.policies.extend(leaf_policy.map(policy));
+        assert_eq!(
+            check(&template, &[&ca, &root]).is_ok(),
+            is_allowed,
+            "{distance} {leaf_policy:?}"
+        );
+    }
 }

@@ -5,7 +5,7 @@ use super::{
     client::{AcmeClient, assert_problem, new_key},
     enable, one_node,
 };
-use crate::engines::pki::{assert_rejected, call, parse};
+use crate::engines::pki::{assert_rejected, call, call_at, parse};
 use serde_json::json;
 
 #[tokio::test]
@@ -27,7 +27,23 @@ async fn operators_are_warned_of_what_no_client_can_use() {
     }
 
     let paths = json!({"from": "pki", "to": "moved"});
+    let client = server.account("pki/roles/web/acme").await;
     server.root.post("sys/remount", paths).await.expect(200);
+    server.obtain(&client, "a.example.test", &new_key()).await;
+    assert!(
+        !server
+            .root
+            .get("moved/config/acme")
+            .await
+            .text()
+            .contains("must end in")
+    );
+    call_at(
+        &server.root,
+        "moved/config/cluster",
+        json!({"path": "https://a.test/v1/other"}),
+    )
+    .await;
     let warnings = server.root.get("moved/config/acme").await.expect(200).json()["warnings"].to_string();
     assert!(warnings.contains("must end in /v1/moved"), "{warnings}");
 
@@ -141,4 +157,45 @@ async fn the_settings_restrict_directories() {
         "config/cluster",
     )
     .await;
+}
+
+#[tokio::test]
+async fn the_setup_of_one_role_leaves_the_clients_of_another_alone() {
+    let server = AcmeServer::start(one_node()).await;
+    for (mount, first, second) in [("a", "bound", "open"), ("b", "open", "bound")] {
+        let set_up = |role: &str, access: &str| {
+            let line =
+                format!("pki setup --mount {mount} --role {role} --domain {role}.test --acme {access}");
+            server.cluster.succeed(&Vec::from_iter(line.split(' ')));
+        };
+        let assert_access = async |directory: &str, name: &str, access: &str| {
+            let directory = format!("{mount}/{directory}");
+            let mut client = AcmeClient::new(&server.cluster, &directory);
+            let mut response = client.register(json!({})).await;
+            if access == "bound" {
+                assert_problem(&response, 400, "externalAccountRequired");
+                let binding = call_at(&server.root, &format!("{directory}/new-eab"), json!({})).await;
+                response = client.register_bound(&binding).await;
+            }
+            response.expect(201);
+            client.order(&[name]).await;
+        };
+        for _ in 0..2 {
+            set_up("web", first);
+            set_up("lab", second);
+        }
+        assert_access("acme", "web.test", first).await;
+        assert_access("roles/web/acme", "web.test", first).await;
+        assert_access("roles/lab/acme", "lab.test", second).await;
+        set_up("lab", &format!("{first} --update"));
+        set_up("web", &format!("{second} --update"));
+        assert_access("acme", "web.test", second).await;
+        assert_access("roles/lab/acme", "lab.test", first).await;
+    }
+    for settings in [
+        json!({"eab_exempt_roles": "*"}),
+        json!({"eab_exempt_roles": "web", "eab_required_roles": "web"}),
+    ] {
+        assert_rejected(&server.root, "config/acme", settings, "names of roles").await;
+    }
 }

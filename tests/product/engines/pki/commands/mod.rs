@@ -1,9 +1,11 @@
 //! `conclave pki` for PKI mounts, the tasks behind it, and certificates in the reports.
 
 mod chains;
+mod clients;
 mod import;
 mod issuing;
 mod reports;
+mod rotation;
 mod setup;
 
 use super::{der, parse, text};

@@ -154,7 +154,7 @@ async fn a_setup_needs_only_its_own_paths_and_is_finished_after_any_interruption
     // The URLs of a mount that was moved change only on request.
     fixture.run("mount move pki ca --namespace team --yes");
     let setup = format!("{setup} --mount ca --root-mount pki-root");
-    assert_contains(&fixture.run(&setup), "If the mount was moved");
+    assert_eq!(changes(&fixture.json(&setup)), [""; 0]);
     let urls = "--cluster-url https://a.test --public-url http://a.test --update";
     assert_eq!(
         changes(&fixture.json(&format!("{setup} {urls}"))),

@@ -1,7 +1,7 @@
 //! `pki.listen`, the listener without TLS.
 
 use super::{create_ca, fetch_crl, issue, ocsp_request, revoke, serials, status_in, summarize};
-use crate::engines::pki::der;
+use crate::engines::pki::{call_at, der, text};
 use conclave_testkit::{
     TIMEOUT, TestCluster, eventually,
     node_files::{configure, section},
@@ -151,4 +151,57 @@ async fn it_serves_only_crls_ocsp_and_ca_certificates() {
         is_reported.then_some(()).ok_or(format!("{errors:?}"))
     })
     .await;
+}
+
+#[tokio::test]
+async fn published_urls_survive_moves_and_the_reuse_of_their_paths() {
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("pki.listen", "127.0.0.1:0")
+        .start()
+        .await;
+    let (root, http, address) = (
+        Vault::root(&cluster),
+        cluster.http(None),
+        listener_address(&cluster),
+    );
+    let url = |path: &str| format!("http://{address}/v1/team/{path}");
+    let write = async |path: &str, body: Value| call_at(&root, &format!("team/{path}"), body).await;
+    call_at(&root, "sys/namespaces/team", json!({})).await;
+    write("sys/mounts/pki", json!({"type": "pki"})).await;
+    let (ca, leaf) = (create_ca(&root, "team/pki").await, issue(&root, "team/pki").await);
+    let id = root.get("team/pki/config/issuers").await.json()["data"]["default"].take();
+    for (from, to) in [("pki", "second"), ("second", "sub/pki"), ("sub/pki", "last")] {
+        write("sys/remount", json!({"from": from, "to": to})).await;
+    }
+    revoke(&root, "team/last", &leaf).await;
+    let request = ocsp_request(&ca, &leaf.serial);
+    let assert_served = async || {
+        for path in ["pki", "second", "sub/pki", "last"] {
+            let crl = send(http.get(url(&format!("{path}/issuer/{}/crl/der", text(&id))))).await;
+            assert_eq!(summarize(&crl.expect(200).body, &ca).serials, serials(&[&leaf]));
+            let response = send(http.post(url(&format!("{path}/ocsp"))).body(request.clone())).await;
+            assert_eq!(status_in(&request, &response.expect(200).body), "revoked");
+        }
+        fetch_crl(&root, "team/second/crl", &ca).await;
+    };
+    assert_served().await;
+    root.get("team/pki/roles/any").await.expect(404);
+    send(http.get(url("pki/acme/directory"))).await.expect(404);
+
+    write("sys/namespaces/sub", json!({})).await;
+    for (path, kind) in [
+        ("sys/mounts/pki", "pki"),
+        ("sys/mounts/second", "kv"),
+        ("sub/sys/mounts/pki", "pki"),
+    ] {
+        write(path, json!({"type": kind})).await;
+    }
+    let new_ca = create_ca(&root, "team/pki").await;
+    write("second/crl", json!({"is": "a secret"})).await;
+    assert_served().await;
+    fetch_crl(&root, "team/pki/crl", &new_ca).await;
+    assert_eq!(root.get("team/second/crl").await.json()["data"]["is"], "a secret");
+    write("sys/remount", json!({"from": "pki", "to": "other"})).await;
+    assert_served().await;
 }

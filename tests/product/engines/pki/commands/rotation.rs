@@ -1,0 +1,111 @@
+//! Renewed intermediates, replaced roots and deleted issuers.
+
+use super::{Fixture, assert_contains};
+use crate::engines::pki::{assert_rejected, call, call_at, der, parse, patch, read, text};
+use serde_json::json;
+
+#[tokio::test]
+async fn renewals_keep_every_restriction_through_two_root_rotations() {
+    let fixture = Fixture::with_ca().await;
+    let root = &fixture.root;
+    let csr = call(root, "intermediate/generate/internal", json!({"key_type": "ec"})).await["csr"].take();
+    let body = json!({"csr": csr, "common_name": "Team CA", "organization": "Team", "permitted_dns_domains": "team.example.com", "ttl": "8760h"});
+    let signed = call_at(root, "pki-root/root/sign-intermediate", body).await["certificate"].take();
+    let first =
+        call(root, "intermediate/set-signed", json!({"certificate": signed})).await["imported_issuers"][0]
+            .take();
+    call(root, "config/issuers", json!({"default": first})).await;
+    let crl_url = |id: &str| json!([format!("http://crl.test/{id}.crl")]);
+    let settings = json!({
+        "crl_distribution_points": crl_url(text(&first)),
+        "leaf_not_after_behavior": "always_enforce_err",
+        "usage": "crl-signing,issuing-certificates,read-only",
+    });
+    patch(root, "issuer/default", settings.clone()).await;
+    fixture.issue(None, "team.example.com");
+
+    fixture.run("mount move pki-root top --yes");
+    fixture.run("pki renew-issuer");
+    let renew = "pki renew-issuer --root-mount top --intermediate-name G2";
+    for (name, excluded) in [("Root 2", "secret.team.example.com"), ("Root 3", "")] {
+        let body =
+            json!({"common_name": name, "key_type": "ec", "ttl": "80000h", "excluded_dns_domains": excluded});
+        call_at(root, "top/root/rotate/internal", body).await;
+        call_at(root, "top/root/replace", json!({})).await;
+        if excluded.is_empty() {
+            let keys = read(root, "keys?list=true").await;
+            fixture.fail(renew, 5, "the name constraints of \"CN=Root 2\"");
+            assert_eq!(read(root, "keys?list=true").await, keys);
+            fixture.run(&format!("{renew} --allow-changed-restrictions"));
+        } else {
+            fixture.run(renew);
+        }
+        let issuer = read(root, "issuer/default").await;
+        let certificate = der(text(&issuer["certificate"]));
+        assert_eq!(parse(&certificate).issuer().to_string(), format!("CN={name}"));
+        assert_eq!(parse(&certificate).subject().to_string(), "O=Team, CN=G2");
+        assert_eq!(
+            issuer["crl_distribution_points"],
+            crl_url(text(&issuer["issuer_id"]))
+        );
+        for setting in ["leaf_not_after_behavior", "usage"] {
+            assert_eq!(issuer[setting], settings[setting]);
+        }
+        call(root, "issue/default", json!({"common_name": "team.example.com"})).await;
+        assert_rejected(
+            root,
+            "issue/default",
+            json!({"common_name": "payroll.example.com"}),
+            "not permitted",
+        )
+        .await;
+    }
+    assert_rejected(
+        root,
+        "config/issuers",
+        json!({"default": first, "renews": "default"}),
+        "must be newer",
+    )
+    .await;
+    assert_rejected(
+        root,
+        "intermediate/generate/internal",
+        json!({"renews": "default", "ou": "a"}),
+        "only common_name",
+    )
+    .await;
+
+    // A role must not change its root unnoticed.
+    call_at(root, "top/roles/pinned", json!({"issuer_ref": "next"})).await;
+    let unused = root
+        .post("top/root/rotate/internal", json!({"key_type": "ec"}))
+        .await
+        .expect(200)
+        .json();
+    assert_contains(&unused["warnings"].to_string(), "`next` stays");
+    for (mount, id, is_in_use) in [
+        ("top", &unused["data"]["issuer_id"], false),
+        ("pki", &first, true),
+    ] {
+        let response = root
+            .delete(&format!("{mount}/issuer/{}", text(id)))
+            .await
+            .expect(200);
+        assert_eq!(response.text().contains("has unexpired certificates"), is_in_use);
+    }
+    call(
+        root,
+        "issuers/import/cert",
+        json!({"pem_bundle": signed, "issuer_id": first}),
+    )
+    .await;
+    read(root, &format!("issuer/{}/crl", text(&first))).await;
+
+    // A role's longer lifetime leaves the limit of the other roles alone.
+    call_at(root, "sys/mounts/pki/tune", json!({"max_lease_ttl": 86_400})).await;
+    fixture.run("pki setup --domain example.com --role long --max-ttl 300d --update");
+    assert_eq!(
+        root.get("sys/mounts/pki/tune").await.json()["data"]["max_lease_ttl"],
+        86_400
+    );
+}
