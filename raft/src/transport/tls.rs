@@ -249,7 +249,7 @@ pub(crate) struct TlsConfigs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     /// Connections close at the certificate's own expiry, because rustls still accepts an expired trust anchor.
-    expires: SystemTime,
+    leaf_expires: SystemTime,
     chain_expires: SystemTime,
     cas: Arc<[CertificateInfo]>,
     /// Canceled when a reload replaces this configuration.
@@ -300,7 +300,7 @@ impl TlsConfigs {
             chain_expiry.map_or(peer_expiry, |expiry| system_time(expiry.not_after_s)),
         );
         Ok(
-            CertificateValidity::begin(&self.reload_token, self.expires.min(peer_expiry))
+            CertificateValidity::begin(&self.reload_token, self.leaf_expires.min(peer_expiry))
                 .unless_revoked(use_guard),
         )
     }
@@ -387,13 +387,13 @@ impl TlsConfigs {
         };
         let tls_error = |error: CertifiedNameError| TlsError::General(error.to_string());
         let certificate = read_certificate(&chain[0]).map_err(tls_error)?;
-        let (expires, chain_expiry) = (
+        let (leaf_expires, chain_expiry) = (
             system_time(certificate.not_after_s),
             ChainExpiry::of(&chain, &cas),
         );
         let chain_expires = chain_expiry
             .as_ref()
-            .map_or(expires, |expiry| system_time(expiry.not_after_s));
+            .map_or(leaf_expires, |expiry| system_time(expiry.not_after_s));
         let name = certified_name(&chain[0]).map_err(tls_error)?.to_string();
         certificates.note_node_key(&certificate.public_key);
         let use_guard = certificates.in_use(
@@ -419,7 +419,7 @@ impl TlsConfigs {
         Ok(Self {
             server: Arc::new(server),
             client: Arc::new(client),
-            expires,
+            leaf_expires,
             chain_expires,
             cas: cas.into(),
             reload_token: CancellationToken::new(),
