@@ -55,3 +55,14 @@ pub fn outcome(output: &Output, name: &str) -> Value {
     let line = lines.find(|line| line["name"] == name);
     line.unwrap_or_else(|| panic!("{name}: {output:?}"))
 }
+
+/// Runs nginx as one process that writes only below `directory`.
+pub fn nginx_main_file(directory: &str, http: &str) -> String {
+    let modules = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"];
+    let paths = modules
+        .map(|module| format!("{module}_temp_path {directory}/{module};\n"))
+        .concat();
+    format!(
+        "daemon off; master_process off; pid {directory}/nginx.pid; events {{}}\nhttp {{\naccess_log off;\n{paths}{http}}}\n"
+    )
+}

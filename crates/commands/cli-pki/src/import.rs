@@ -52,11 +52,18 @@ pub struct Import {
     mount: MountArgs,
 }
 
-/// Creates a mount, unless it exists. The token needs no permission for an existing one.
-pub async fn enable_mount(mount: &Mount<'_>) -> Result<(), CliError> {
+/// Creates a mount unless it exists, and returns whether it did. The token needs no permission for an existing one.
+pub async fn enable_mount(mount: &Mount<'_>) -> Result<bool, CliError> {
+    // The route takes a final `/tune` for the settings of the mount before it.
+    if mount.path.ends_with("/tune") {
+        return Err(CliError::Usage(format!(
+            "{:?} is not the path of a mount",
+            mount.path
+        )));
+    }
     let lookup = format!("sys/internal/ui/mounts/{}", mount.path);
     match mount.session.read::<Value>(&lookup).await {
-        Ok(Some(_)) => return Ok(()),
+        Ok(Some(_)) => return Ok(false),
         Err(error) if !error.is_denied() && !error.is_not_found() => return Err(error),
         _ => {}
     }
@@ -68,7 +75,7 @@ pub async fn enable_mount(mount: &Mount<'_>) -> Result<(), CliError> {
         .session
         .send(VaultRequest::write(&path, &fields))
         .await
-        .map(drop)
+        .map(|_| true)
 }
 
 impl Import {

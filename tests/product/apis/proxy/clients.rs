@@ -7,7 +7,7 @@ use conclave_testkit::{
     TIMEOUT, TestCluster, eventually, loopback,
     node_files::{configure, section},
     prerequisites::install,
-    programs::assert_succeeded,
+    programs::{assert_succeeded, nginx_main_file},
     providers::{claims, enable},
     repository,
     setec::send,
@@ -344,17 +344,6 @@ fn code_block(language: &str, position: usize) -> String {
     let rest = page.split(&format!("```{language}\n")).nth(position + 1);
     let (block, _) = rest.and_then(|rest| rest.split_once("```")).expect("the block");
     block.to_owned()
-}
-
-/// Runs nginx as one process that writes only below `directory`.
-fn nginx_main_file(directory: &str, http: &str) -> String {
-    let modules = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"];
-    let paths = modules
-        .map(|module| format!("{module}_temp_path {directory}/{module};\n"))
-        .concat();
-    format!(
-        "daemon off; master_process off; pid {directory}/nginx.pid; events {{}}\nhttp {{\naccess_log off;\n{paths}{http}}}\n"
-    )
 }
 
 /// Issues the proxy's certificate from a CA that the cluster does not know.

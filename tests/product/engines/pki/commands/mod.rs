@@ -4,6 +4,7 @@ mod chains;
 mod clients;
 mod import;
 mod issuing;
+mod lists;
 mod reports;
 mod rotation;
 mod setup;

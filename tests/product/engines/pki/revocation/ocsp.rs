@@ -6,7 +6,7 @@ use super::{
 };
 use crate::engines::pki::{call, mount, patch};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_testkit::{requests::audit, setec::send};
+use conclave_testkit::{TIMEOUT, eventually, requests::audit, setec::send};
 use futures::future::join_all;
 use serde_json::json;
 
@@ -43,6 +43,16 @@ async fn a_serial_number_that_was_never_issued_is_unknown_unless_a_role_stores_n
     let role = json!({"allow_any_name": true, "key_type": "ec", "no_store": true});
     let response = root.post("pki/roles/unstored", role).await.expect(200).text();
     assert!(response.contains("unknown serial numbers as good"), "{response}");
+    let request = ocsp_request(&ca, never_issued);
+    let response = post_ocsp(&root, "pki", &request).await.expect(200).body;
+    assert_eq!(status_in(&request, &response), "unknown");
+    assert_eq!(lifetime_in(&request, &response), Some(30));
+    call(&root, "issue/unstored", json!({"common_name": "b", "ttl": "1s"})).await;
+    eventually("the unstored certificate has expired", TIMEOUT, async || {
+        let status = ocsp_status(&root, "pki", &ca, never_issued).await;
+        (status == "unknown").then_some(()).ok_or(status.to_owned())
+    })
+    .await;
     let unstored = issue_at(
         &root,
         "pki/issue/unstored",
@@ -102,15 +112,9 @@ async fn callers_without_a_token_cause_one_certification_and_no_entries_of_their
 async fn the_settings_and_the_issuers_usage_restrict_responses() {
     let (_cluster, root, ca) = start().await;
     let request = ocsp_request(&ca, &issue(&root, "pki").await.serial);
-    // The status has 2 bytes and a time 17. The optional `nextUpdate` follows them, in 2 more.
     let lifetime_s = async || {
         let response = post_ocsp(&root, "pki", &request).await.expect(200).body;
-        let rest = single_response(&request, &response);
-        let seconds = |digits: &[u8]| {
-            let time = jiff::civil::DateTime::strptime("%Y%m%d%H%M%S", digits).expect("a time");
-            time.duration_since(jiff::civil::DateTime::ZERO).as_secs()
-        };
-        (rest[19] == 0xa0).then(|| seconds(&rest[23..37]) - seconds(&rest[4..18]))
+        lifetime_in(&request, &response)
     };
     assert_eq!(lifetime_s().await, Some(12 * 3_600));
     for (expiry, expected) in [
@@ -132,4 +136,14 @@ async fn the_settings_and_the_issuers_usage_restrict_responses() {
     patch(&root, "issuer/root", json!({"usage": "issuing-certificates"})).await;
     post_ocsp(&root, "pki", &request).await.expect(401);
     fetch(&root, "pki/crl").await.expect(400);
+}
+
+fn lifetime_in(request: &[u8], response: &[u8]) -> Option<i64> {
+    // The status has 2 bytes and a time 17. The optional `nextUpdate` follows them, in 2 more.
+    let rest = single_response(request, response);
+    let seconds = |digits: &[u8]| {
+        let time = jiff::civil::DateTime::strptime("%Y%m%d%H%M%S", digits).expect("a time");
+        time.duration_since(jiff::civil::DateTime::ZERO).as_secs()
+    };
+    (rest[19] == 0xa0).then(|| seconds(&rest[23..37]) - seconds(&rest[4..18]))
 }

@@ -10,12 +10,12 @@ use crate::{
     report::{Kind, Status},
 };
 use conclave_client::ClientError;
+use conclave_files::certificate::CertificateInfo;
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use x509_parser::pem::parse_x509_pem;
 
 pub(super) const REVOKED: &str = "certs/revoked";
 const STORED: &str = "certs";
@@ -212,9 +212,7 @@ impl NamespaceCopy<'_> {
 impl SourceCertificate {
     /// Conclave decides about one that cannot be parsed.
     fn is_expired(&self) -> bool {
-        let block = parse_x509_pem(self.certificate.as_bytes()).ok();
-        let not_after_s =
-            block.and_then(|(_, block)| Some(block.parse_x509().ok()?.validity().not_after.timestamp()));
+        let not_after_s = CertificateInfo::from_pem(&self.certificate).map(|info| info.not_after_s);
         not_after_s.is_some_and(|time_s| time_s < Timestamp::now().as_second() + EXPIRY_MARGIN_S)
     }
 }

@@ -1,0 +1,107 @@
+//! The revocation lists of several issuers and mounts, and those of imported CAs.
+
+mod clients;
+mod nginx;
+
+use super::{Fixture, assert_contains};
+use conclave_testkit::programs::assert_succeeded;
+use serde_json::json;
+use std::{fs, process::Command};
+
+impl Fixture {
+    /// Runs a shell script in the CLI's directory, and returns its output.
+    #[track_caller]
+    fn run_script(&self, script: &str) -> String {
+        let output = Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(self.home.path())
+            .output();
+        assert_succeeded(script, &output.expect("it runs"))
+    }
+}
+
+#[tokio::test]
+async fn one_command_settles_every_issuer_of_every_mount() {
+    let mut fixture = Fixture::with_ca().await;
+    let old = fixture.issue(None, "old.example.com --output old");
+    fixture.run("pki renew-issuer");
+    fixture.run("namespace create eu");
+    fixture.run("pki setup --domain example.com --namespace eu");
+    for mount in ["first", "second"] {
+        fixture
+            .root
+            .post(&format!("eu/sys/mounts/{mount}"), json!({"type": "ssh"}))
+            .await
+            .expect(204);
+        fixture.run(&format!("ssh issuer create ca --mount eu/{mount}"));
+    }
+    let body = json!({"common_name": "outside", "key_type": "ec"});
+    let ca = fixture
+        .root
+        .post("eu/pki-root/root/generate/exported", body)
+        .await
+        .expect(200)
+        .json()["data"]
+        .take();
+    let bundle = ["certificate", "private_key"]
+        .map(|field| ca[field].as_str().expect("PEM"))
+        .join("\n");
+    let response = fixture
+        .root
+        .post("eu/pki/config/ca", json!({"pem_bundle": bundle}))
+        .await;
+    assert_contains(&response.expect(200).text(), "lacks what the CA revoked");
+    fixture.run("backup --output saved");
+    fixture.run("pki revoke old.pem --mount pki --yes");
+    fixture.run("pki crl --output all.crl");
+    fixture.run("pki crl --issuer default --output default.crl");
+    assert_eq!(
+        ["all.crl", "default.crl"].map(|name| fixture.read_file(name).matches("BEGIN").count()),
+        [2, 1]
+    );
+    assert_contains(&fixture.run("pki crl --der --output default.der"), "is left out");
+    fixture.run("pki crl --namespace eu --output eu.crl");
+    fixture.run("ssh krl second.krl --mount eu/second");
+    fixture.run("pki renew-issuer");
+    fixture.run("pki crl --issuer default --output lost.crl");
+
+    fixture.cluster.kill(0).await;
+    fs::remove_dir_all(&fixture.cluster.node(0).data_dir).expect("the disk is wiped");
+    fixture.run(&format!(
+        "restore saved --config {}",
+        fixture.cluster.node(0).config.display()
+    ));
+    fixture.cluster.restart(0).await;
+    assert_contains(
+        &fixture.run("pki revocation import default.crl"),
+        "still withholds",
+    );
+    fixture.fail(
+        "pki revocation settle lost.crl --confirm-rest --yes",
+        1,
+        "no mount accepted the CRL",
+    );
+    fixture.fail(
+        "pki revocation settle all.crl eu.crl second.krl",
+        1,
+        "still withheld in eu/first/, eu/pki-root/, pki-root/;",
+    );
+    assert_eq!(fixture.state(&old), "revoked");
+    fixture.run("ssh revocation settle --confirm-rest --yes");
+    assert!(!fixture.run("pki revocation settle").contains("withheld"));
+    // Neither the mount's own CRL nor that confirmation covers the time before an import.
+    assert_contains(
+        &fixture.run("pki revocation status --namespace eu"),
+        "unknown before import",
+    );
+    fixture.run("api write eu/pki/crl/confirm only=restore");
+    assert_eq!(
+        fixture.json("pki revocation status --namespace eu")["may_be_missing"],
+        true
+    );
+    fixture.run("pki revocation confirm --namespace eu --yes");
+    assert_eq!(
+        fixture.json("pki revocation status --namespace eu")["may_be_missing"],
+        false
+    );
+}
