@@ -4,8 +4,7 @@ use crate::issuers::{self, CaKeyType, Issuer};
 use clap::Args;
 use conclave_cli_connection::vault::{VaultRequest, path_segment};
 use conclave_cli_io::{CliError, output::Format, units::parse_duration};
-use conclave_cli_pki::{Engine, Mount, MountArgs, ROLE, parse_list_item};
-use conclave_vault_client::objects::MountTable;
+use conclave_cli_pki::{Engine, Mount, MountArgs, ROLE, enable_mount, parse_list_item};
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,7 +27,7 @@ type Settings = Map<String, Value>;
 
 /// Create an SSH mount with a CA, and a role for users or for hosts
 ///
-/// Repeat it to add a role. It never replaces a CA. A token needs `read` on sys/mounts and `update` on sys/mounts/PATH, and in
+/// Repeat it to add a role. It never replaces a CA. A token needs `update` on sys/mounts/PATH, and in
 /// the mount `list` on issuers, `update` on config/ca, and `read` and `update` on roles/ROLE.
 #[derive(Args, Debug)]
 pub(crate) struct Setup {
@@ -71,7 +70,8 @@ impl Setup {
             .select(Engine::Ssh)
             .run(format, async |mount| {
                 let role = self.role(mount)?;
-                let mut steps = Vec::from_iter(create_mount(mount).await?);
+                let is_new = enable_mount(mount).await?;
+                let mut steps = Vec::from_iter(is_new.then(|| format!("The SSH mount {mount} is created.")));
                 let existing_issuers = issuers::list(mount).await?;
                 if existing_issuers.is_empty() {
                     let request = self.key_type.request(&mount.route("config/ca"));
@@ -211,21 +211,4 @@ impl Setup {
             .await?;
         Ok(Some(format!("The role {name} is {verb}.")))
     }
-}
-
-async fn create_mount(mount: &Mount<'_>) -> Result<Option<String>, CliError> {
-    // The route takes a final `/tune` for the settings of the mount before it.
-    if mount.path.ends_with("/tune") {
-        return Err(CliError::Usage(format!(
-            "{:?} is not the path of a mount",
-            mount.path
-        )));
-    }
-    let mounts: Option<MountTable> = mount.session.read("sys/mounts").await?;
-    if mounts.is_some_and(|mounts| mounts.contains_key(&format!("{}/", mount.path))) {
-        return Ok(None);
-    }
-    let request = VaultRequest::write(&format!("sys/mounts/{}", mount.path), &json!({"type": "ssh"}));
-    mount.session.send(request).await?;
-    Ok(Some(format!("The SSH mount {mount} is created.")))
 }
