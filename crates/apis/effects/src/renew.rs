@@ -71,7 +71,10 @@ impl FoundCredential {
             if let Some(end_ms) = holder.and_then(|holder| holder.access_end_ms)
                 && end_ms < now_ms.saturating_add(milliseconds(ttl))
             {
-                ttl = Duration::from_millis(end_ms.saturating_sub(now_ms));
+                if end_ms <= now_ms {
+                    return Err(invalid("past the end date of the membership, cannot renew"));
+                }
+                ttl = Duration::from_millis(end_ms - now_ms);
                 warnings.push(END_DATE_WARNING.to_owned());
             }
             let ends_ms = now_ms

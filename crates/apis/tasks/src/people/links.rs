@@ -123,12 +123,13 @@ impl Linking {
             }
         }
         let (name, login) = (&self.account.person.name, &self.login);
-        self.report.warnings.push(match (is_linked, self.account.person.is_disabled) {
-(true, false) => format!("{login} keeps its grants and gains none. Disabling or offboarding {name} will lock it out."),
-(true, true) => format!("{name} is disabled, so this locks out {login} too. Repeat `conclave user offboard` to cover it."),
-(false, true) => format!("This widens access: {login} is locked out with {name}, and gets its grants back."),
-(false, false) => format!("{login} keeps its grants. Offboarding {name} will no longer lock it out."),
-});
+        let warning = match (is_linked, self.account.person.is_disabled) {
+            (true, false) => format!("{login} gains no access. Disabling {name} will lock it out."),
+            (true, true) => format!("This locks out {login} too. Repeat `conclave user offboard`."),
+            (false, true) => format!("This widens access: {login} is no longer locked out."),
+            (false, false) => format!("Disabling {name} will no longer lock out {login}."),
+        };
+        self.report.warnings.push(warning);
         self.prepare(&self.account.entity_path()).await?;
         self.write(
             "entity",

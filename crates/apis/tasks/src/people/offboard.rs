@@ -186,7 +186,7 @@ async fn finish(
         ));
     }
     for principal in account.certificates() {
-        report.warnings.push(format!("This locks out every client certificate for {principal}, and revokes the root tokens created with one."));
+        report.warnings.push(format!("This locks out every client certificate for {principal}, and revokes the root tokens created with one. Remove its grants before you delete the entity or its namespace, which ends the lock-out."));
     }
     for id in account.aliases.values().flat_map(directory::former_entities) {
         if id != account.person.id {

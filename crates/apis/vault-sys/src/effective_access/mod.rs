@@ -65,7 +65,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             )
             .write(Action::Info, preview)
             .fields(&[QUERY])
-            .with_options(RouteOptions::ANY_TOKEN_SPENDING_A_USE),
+            .with_options(RouteOptions::ANY_TOKEN),
         ),
     ]
 }
@@ -100,6 +100,18 @@ async fn show(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 
 async fn preview(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let query: ChangeQuery = parse_query(&Fields::read(&body)?)?;
+    // Spending a use here would take it from the change itself.
+    if call
+        .bearer
+        .token
+        .as_ref()
+        .is_some_and(|token| token.uses_left.is_some())
+    {
+        return Ok(envelope::ok(
+            &call.caller,
+            &AccessChanges::unknown_because("the token has a limited number of uses"),
+        ));
+    }
     call.audit_lookup("the effect of a change on access").await?;
     let (mut evaluator, mut result) = (Evaluator::new(&call).boxed().await?, AccessChanges::default());
     let outcome = changes::evaluate(&mut evaluator, &query, &mut result)

@@ -1,6 +1,9 @@
 //! `conclave sso delete` and `conclave sso ldap delete`.
 
-use crate::report::{print_removal, run_task};
+use crate::{
+    removal::warn_of_widening,
+    report::{print_removal, run_task},
+};
 use clap::Args;
 use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
 use conclave_cli_io::{CliError, if_exists::IfExists, input::Confirmation, output::Format};
@@ -31,6 +34,12 @@ impl Deletion {
         format: Format,
     ) -> Result<(), CliError> {
         if !self.dry_run {
+            warn_of_widening(
+                session,
+                &format!("{task}/remove"),
+                &SsoRemoveRequest { dry_run: true },
+            )
+            .await;
             self.confirmation.require(&format!(
                 "Delete {noun}? Everyone who used it is logged out. After a new setup they are new people, who are neither \
                  disabled nor named in a team."

@@ -3,6 +3,7 @@
 use super::{AdminUsers, delete::Deletion, print_test_login};
 use crate::{
     input_files::read_ca,
+    removal::warn_of_widening,
     report::{print_result, properties, query, run_task, state_name, status_text},
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -136,6 +137,20 @@ impl LdapCommand {
         match self {
             Self::Setup(setup) => {
                 let request = setup.request(super::find(session, SHOW_ROUTE).await?)?;
+                if request.revision.is_some() && !request.dry_run {
+                    warn_of_widening(
+                        session,
+                        "sso/ldap/setup",
+                        &DirectoryRequest {
+                            dry_run: true,
+
+                            // A wrong password must not count twice at the directory.
+                            bind_password: None,
+                            ..request.clone()
+                        },
+                    )
+                    .await;
+                }
                 let result: DirectoryResult = run_task(session, "sso/ldap/setup", &request).await?;
                 let mut paragraphs = vec![describe(&result.directory.settings)];
                 if !setup.dry_run {

@@ -5,6 +5,7 @@ mod ldap;
 
 use crate::{
     input_files::{read_ca, read_secret},
+    removal::warn_of_widening,
     report::{print_result, properties, query, run_task, status_text},
 };
 use clap::{Args, Subcommand};
@@ -198,6 +199,17 @@ impl Setup {
         let mut request = self.request(session, find(session, "sso/show").await?)?;
         if self.console_address.is_empty() {
             request.addresses.extend(session.client().public_address().await?);
+        }
+        if request.revision.is_some() && !request.dry_run {
+            warn_of_widening(
+                session,
+                "sso/setup",
+                &SsoRequest {
+                    dry_run: true,
+                    ..request.clone()
+                },
+            )
+            .await;
         }
         let result: SsoResult = run_task(session, "sso/setup", &request).await?;
         let mut paragraphs = vec![describe(&result.sso.settings), redirect_uris(&result.sso)];
