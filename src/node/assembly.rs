@@ -261,6 +261,7 @@ impl Foundation {
             guesses: FailedAuthLimiter::new(config.limits.unknown_keys_per_s_per_source),
             api_authorities: ApiCaFiles::new(&config.tls),
             api_address: self.api_address.clone(),
+            has_pki_listener: config.pki.listen.is_some(),
             allowed_origins: config.api.allowed_origins.clone(),
             exposition,
             console: config.console.clone(),

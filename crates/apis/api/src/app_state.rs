@@ -83,6 +83,8 @@ pub struct AppState {
     pub api_authorities: ApiCaFiles,
     /// `https://HOST:PORT`, at which clients probably reach this node. Other nodes have other addresses.
     pub api_address: String,
+    /// Whether this node serves CRLs and OCSP over plain HTTP.
+    pub has_pki_listener: bool,
     /// The origins from which browsers may send requests.
     pub allowed_origins: Vec<String>,
     /// Renders the Prometheus metrics.

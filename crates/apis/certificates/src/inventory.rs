@@ -127,7 +127,11 @@ impl Snapshot {
         let first = IndexKey::first_at(*expiries_ms.start()).max(query.cursor);
         let last = IndexKey::last_at(*expiries_ms.end());
         let successors = match query.without_successor {
-            true => Some(self.successors(first, &|key| key <= last && filter.may_match(key))?),
+            true => Some(self.successors(
+                first,
+                query.revoked_issuers.keys().cloned().collect(),
+                &|key| key <= last && filter.may_match(key),
+            )?),
             false => None,
         };
         // A page that has scanned the whole mount is not worth ending early.

@@ -12,11 +12,13 @@ use conclave_proto::certificates::{
     CertificateHealth, CertificateProblem, ExpiringCertificate, ExpiringIssuer, MissingRevocations,
     StaleList, mount_command,
 };
+use conclave_proto::kinds::EngineKind;
 use conclave_service::mounts::{Engine, EngineType, LocatedMount};
+use conclave_types::name::StorePath;
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -48,6 +50,8 @@ pub struct MountDescription {
     pub problems: Vec<CertificateProblem>,
     /// The `expiry_warning` of each role that has one.
     pub expiry_warnings_ms: BTreeMap<String, u64>,
+    /// The IDs of revoked issuers that [`ChainCheck`] does not know.
+    pub revoked_issuers: HashSet<String>,
 }
 
 /// The list is global because it depends only on the program, and the native API must not know the engines.
@@ -61,6 +65,20 @@ pub fn register_engines(engines: &'static [&'static CertificateEngine]) {
 fn find_engine(engine: Engine) -> Option<&'static CertificateEngine> {
     let mut engines = ENGINES.get()?.iter().copied();
     engines.find(|other| engine == Engine::Registered(other.engine_type))
+}
+
+/// The IDs of each SSH mount's revoked issuers. An unreadable mount has none, so its certificates still count as valid.
+pub(crate) async fn revoked_ssh_issuers(app: &Arc<AppState>) -> Result<HashMap<StorePath, HashSet<String>>> {
+    let mut issuers = HashMap::new();
+    for mount in app.mounts_of_type(|engine| find_engine(engine).is_some()).await? {
+        if let Some(engine) = find_engine(mount.mount.engine)
+            && engine.engine_type.name == EngineKind::Ssh.name()
+            && let Ok(description) = (engine.describe)(app, &mount).await
+        {
+            issuers.insert(mount.store(), description.revoked_issuers);
+        }
+    }
+    Ok(issuers)
 }
 
 /// The state of all mounts, as this node has applied it. It checks no permission.
@@ -165,8 +183,9 @@ async fn check_mount(
     let description = (engine.describe)(app, mount).await?;
     let snapshot = store.local_snapshot(now_ms).await?;
     problems.extend(description.problems);
+    let chains = ChainCheck::new(app).await?;
     for issuer in description.issuers {
-        let revocation = ChainCheck::new(app).await?.issuer(&store.path, &issuer.id)?;
+        let revocation = chains.issuer(&store.path, &issuer.id)?;
         if revocation.is_some() || issuer.is_expiring(now_ms) {
             let item = ExpiringIssuer {
                 mount: path.to_owned(),
@@ -200,7 +219,11 @@ async fn check_mount(
             });
         }
     }
-    let census = store.census(&snapshot, description.expiry_warnings_ms).await?;
+    let mut revoked_issuers = description.revoked_issuers;
+    revoked_issuers.extend(chains.revoked_lists(&store.path)?.into_keys());
+    let census = store
+        .census(&snapshot, description.expiry_warnings_ms, revoked_issuers)
+        .await?;
     status.certificates += census.certificates;
     status.revocations += census.revocations;
     status.without_successor_count += census.overdue_count;

@@ -3,13 +3,14 @@
 //! It compares the names' fingerprints in the index, and decrypts only the selected certificates and later ones with their names.
 
 use crate::{
-    Certificate, CertificateKind, CertificateStore, DAY_MS, Result, Snapshot,
+    Certificate, CertificateStore, DAY_MS, Result, Snapshot,
     index_key::{IndexKey, KeyFilter, WARNING_DAYS_MAX},
     layout::{halves, kind},
     snapshot::stop_if,
     store::Work,
 };
 use conclave_cluster::model::{LeaseId, NameHmac};
+use conclave_proto::identity::AuditIdentity;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, HashMap, HashSet},
@@ -35,11 +36,15 @@ pub(crate) struct Successors {
     unread: RefCell<HashMap<u64, Vec<(u32, LeaseId)>>>,
     /// For a set of names and a requester, the latest expiry of an unrevoked certificate.
     latest_expiries: RefCell<HashMap<(u64, RequesterDigest), u32>>,
+    /// By ID or list.
+    revoked_issuers: HashSet<String>,
     snapshot: Snapshot,
     scanned_count: u64,
 }
 
 type RequesterDigest = [u8; 8];
+/// Stands for a requester that cannot be recognized again, so that a certificate of any requester is a successor.
+const ANY_REQUESTER: RequesterDigest = [0; 8];
 
 /// A mount's totals, and the certificates that should have been renewed.
 #[derive(Default)]
@@ -76,27 +81,33 @@ impl Successors {
                 return Ok(true);
             };
             if let Some(later_requester) = self.requester(later_lease)? {
-                latest_expiries
-                    .entry((key.name_set(), later_requester))
-                    .or_insert(expiry_s);
+                for digest in [later_requester, ANY_REQUESTER] {
+                    latest_expiries
+                        .entry((key.name_set(), digest))
+                        .or_insert(expiry_s);
+                }
             }
         }
     }
 
-    /// The entity tells apart roles of one name in two auth mounts. Any operator can renew a CA.
+    /// `None` if the certificate is gone, or its CA is revoked.
     fn requester(&self, lease: LeaseId) -> Result<Option<RequesterDigest>> {
-        Ok(self.snapshot.certificate_by_id(lease)?.map(|stored| {
-            if stored.certificate.kind == CertificateKind::Ca {
-                return RequesterDigest::default();
-            }
-            let (name, entity) = (
-                stored.requester.name,
-                stored.requester.entity_id.unwrap_or_default(),
-            );
-            self.snapshot
-                .layout
-                .digest("requester", &format!("{name}\0{entity}"))
-        }))
+        let Some(stored) = self.snapshot.certificate_by_id(lease)? else {
+            return Ok(None);
+        };
+        let (certificate, requester) = (stored.certificate, stored.requester);
+        if self.revoked_issuers.contains(&certificate.list)
+            || self.revoked_issuers.contains(&certificate.issuer)
+        {
+            return Ok(None);
+        }
+        // CAs and imported certificates have no role, and a token that no login is behind has only its accessor.
+        if certificate.role.is_none() || AuditIdentity::accessor_of(&requester.name).is_some() {
+            return Ok(Some(ANY_REQUESTER));
+        }
+        // The entity tells apart roles of one name in two auth mounts.
+        let text = format!("{}\0{}", requester.name, requester.entity_id.unwrap_or_default());
+        Ok(Some(self.snapshot.layout.digest("requester", &text)))
     }
 }
 
@@ -105,6 +116,7 @@ impl Snapshot {
     pub(crate) fn successors(
         &self,
         start: IndexKey,
+        revoked_issuers: HashSet<String>,
         is_selected: &dyn Fn(IndexKey) -> bool,
     ) -> Result<Successors> {
         let mut revoked = HashSet::new();
@@ -130,12 +142,17 @@ impl Snapshot {
             revoked,
             unread: RefCell::new(unread),
             latest_expiries: RefCell::default(),
+            revoked_issuers,
             snapshot: self.clone(),
             scanned_count,
         })
     }
 
-    fn census(&self, role_warnings_ms: &BTreeMap<String, u64>) -> Result<Census> {
+    fn census(
+        &self,
+        role_warnings_ms: &BTreeMap<String, u64>,
+        revoked_issuers: HashSet<String>,
+    ) -> Result<Census> {
         let now_ms = self.now_ms();
         // A role sets two of 16 bits, so there are few filters however many roles there are.
         let mut filters = BTreeMap::<KeyFilter, u64>::new();
@@ -161,7 +178,7 @@ impl Snapshot {
             key.is_due_for_renewal(now_ms)
                 || warning_ms.is_some_and(|warning_ms| key.is_within(half_ms.min(*warning_ms), now_ms))
         };
-        let successors = self.successors(IndexKey(0), &may_be_due)?;
+        let successors = self.successors(IndexKey(0), revoked_issuers, &may_be_due)?;
         let mut census = Census {
             certificates: successors.scanned_count,
             revocations: successors.revoked.len() as u64,
@@ -196,6 +213,7 @@ impl CertificateStore {
         &self,
         snapshot: &Snapshot,
         role_warnings_ms: BTreeMap<String, u64>,
+        revoked_issuers: HashSet<String>,
     ) -> Result<Arc<Census>> {
         let memory = self.memory();
         let mut cached = memory.census.0.lock().await;
@@ -205,7 +223,7 @@ impl CertificateStore {
         }
         let census = Arc::new(
             self.read_blocking(Work::WholeMount, snapshot, move |snapshot| {
-                snapshot.census(&role_warnings_ms)
+                snapshot.census(&role_warnings_ms, revoked_issuers)
             })
             .await?,
         );

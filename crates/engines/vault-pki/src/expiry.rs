@@ -71,7 +71,8 @@ pub(crate) async fn describe(
     let issuers: Vec<Issuer> = authority.issuers().filter(can_issue).collect();
     for issuer in issuers {
         let roles = roles_by_issuer.remove(&issuer.id).unwrap_or_default();
-        if issuer.is_default() || !roles.is_empty() {
+        // A former issuer's certificates need its URLs too, until it expires or is retired.
+        if seconds_to_ms(issuer.certificate.not_after) > now_ms {
             description
                 .problems
                 .extend(check_urls(app, &path, &issuer).await?);
@@ -81,6 +82,7 @@ pub(crate) async fn describe(
             .issuers
             .push(issuer_spec(&issuer, &roles, mount_ttls, now_ms));
     }
+    description.problems.dedup();
     Ok(description)
 }
 
@@ -215,8 +217,7 @@ async fn check_urls(
         &cluster.aia_path,
     ]
     .map(|url| origin(url));
-    let advice =
-        "Correct config/urls and config/cluster, or the issuer's own URLs, and reissue the certificates.";
+    let advice = "Correct config/urls and config/cluster, or the issuer's own URLs, and reissue the certificates. Retire an issuer that has none left.";
     let mut sources = vec![(issuer.urls().unwrap_or_default(), &issuer.certificate, advice)];
     let chain = issuer.chain();
     for certificate in &chain {
@@ -244,7 +245,21 @@ async fn check_urls(
     }
     own_urls.truncate(CHECKED_URLS_MAX);
     for (url, ca, advice) in own_urls {
-        if url_has_route(app, &url, ca).await? == Some(false) {
+        let has_route = url_has_route(app, &url, ca).await?;
+        if has_route.is_some() && url.starts_with("http:") && !app.has_pki_listener {
+            let message = format!(
+                "Certificates of {mount} need the URL {url:?}, but node {} serves no plain HTTP",
+                app.node_name
+            );
+            let advice = "Set pki.listen on every node, and restart it. A proxy for that URL should forward to this port.";
+            return Ok(Some(CertificateProblem::new(
+                CertificateProblem::URL,
+                mount,
+                message,
+                advice,
+            )));
+        }
+        if has_route == Some(false) {
             let label = issuer.label();
             let message = format!(
                 "Certificates of {label} in {mount} need the URL {url:?}, which does not serve their CA"

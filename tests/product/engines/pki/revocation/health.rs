@@ -89,14 +89,16 @@ async fn chains_roles_and_urls_are_reported_until_they_are_corrected() {
     call(
         &root,
         "config/cluster",
-        json!({"aia_path": "http://ca.test/v1/pki"}),
+        json!({"aia_path": "http://ca.test/v1/pki", "path": "https://ca.test/v1/pki"}),
     )
     .await;
     for (url, is_dead) in [
-        ("http://ca.test/v1/gone/crl", true),
-        ("http://ca.test/v1/healthy/crl", true),
+        ("https://ca.test/v1/gone/crl", true),
+        ("https://ca.test/v1/healthy/crl", true),
+        // The node has no `pki.listen`.
+        ("http://ca.test/v1/pki/crl", true),
         ("http://mirror.test/v1/gone/crl", false),
-        ("http://ca.test/v1/pki/crl", false),
+        ("https://ca.test/v1/pki/crl", false),
     ] {
         call(&root, "config/urls", json!({"crl_distribution_points": url})).await;
         assert_problems(&cluster, is_dead.then_some(("url", url)).as_slice()).await;
@@ -116,7 +118,7 @@ async fn a_certificate_is_reported_until_its_own_requester_renews_it() {
         json!({"allow_any_name": true, "key_type": "ec"}),
     )
     .await;
-    root.write_policy("web", r#"path "pki/issue/web" { capabilities = ["update"] }"#)
+    root.write_policy("web", r#"path "pki/issue*" { capabilities = ["update"] }"#)
         .await;
     call_at(&root, "sys/auth/userpass", json!({"type": "userpass"})).await;
     call_at(
@@ -163,6 +165,24 @@ async fn a_certificate_is_reported_until_its_own_requester_renews_it() {
     )
     .await;
     assert_eq!(status().await.without_successor_count, 0);
+
+    // A token without a login is not recognized again, so any successor counts, unless its CA is revoked.
+    call(
+        &root,
+        "root/generate/internal",
+        json!({"common_name": "Other", "issuer_name": "other", "key_type": "ec"}),
+    )
+    .await;
+    issue_at(&root, "pki/issue/web", request("c.test", "2s")).await;
+    issue_at(
+        &login().await,
+        "pki/issuer/other/issue/web",
+        request("c.test", "1h"),
+    )
+    .await;
+    assert_eq!(status().await.without_successor_count, 0);
+    call(&root, "issuer/other/revoke", json!({})).await;
+    assert_eq!(status().await.without_successor_count, 1);
 }
 
 #[tokio::test]
