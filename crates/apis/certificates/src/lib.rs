@@ -23,6 +23,7 @@
 //! | `inventory`, `inventory_query` | listing certificates |
 //! | `successors` | finding certificates without a successor |
 //! | `ca_directory` | the CAs of all PKI mounts, and which of them signed a certificate |
+//! | `ca_cache` | keeps that directory current |
 //! | `chains` | whether a certificate or a CA above it is revoked |
 //! | `status` | what operators must act on, in all mounts |
 //! | `unexpired` | whether an issuer has unexpired certificates |
@@ -36,6 +37,7 @@
 
 mod audit_details;
 mod batch;
+mod ca_cache;
 mod ca_directory;
 mod capacity;
 mod certificate;
@@ -61,10 +63,11 @@ mod successors;
 mod unexpired;
 
 pub use batch::Batch;
-pub use ca_directory::{CaCertificate, MountIssuers, register_issuer_source};
+pub use ca_cache::register_issuer_source;
+pub use ca_directory::{CaCertificate, MountIssuers, SpareKey};
 pub use certificate::{Certificate, CertificateKind, StoredCertificate};
 pub use chains::{ChainCheck, ChainRevocation};
-pub use conclave_proto::certificates::{InventoryPage, ListImport, RevocationStatus};
+pub use conclave_proto::certificates::{CertificateProblem, InventoryPage, ListImport, RevocationStatus};
 pub use inventory_query::{INVENTORY_PARAMETERS, InventoryQuery};
 pub use issuance::{CERTIFICATES_MAX, DEFAULT_RETENTION_MS, NewCertificate, with_engine_grants};
 pub use items::{Item, ItemContent, ItemKey};

@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::PathBuf;
 
+/// What precedes the public key in OpenSSH's format, if the private key is not encrypted.
+const UNENCRYPTED_HEADER: &[u8] = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01";
+
 /// Import an existing CA with its KRL
 ///
-/// It creates the mount if needed, as `setup` does. Repeat it after a failure. A token needs `update` on krl/import,
+/// It creates the mount if needed, as `setup` does. Repeat it after a failure. A token needs `update` on krl/import, revoke-key,
 /// issuers/import/NAME and krl/confirm.
 #[derive(Args, Debug)]
 pub(crate) struct Import {
@@ -46,7 +49,6 @@ struct KeyImport<'a> {
 #[serde(default)]
 struct ImportedKrl {
     entries: u64,
-    issuer_ids: Vec<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -69,6 +71,11 @@ impl Import {
         if !private_key.contains("PRIVATE KEY-----") {
             return Err(CliError::Invalid(format!("{name} is not a private key")));
         }
+        if private_key.contains("ENCRYPTED") || !may_start_with(&private_key, UNENCRYPTED_HEADER) {
+            return Err(CliError::Invalid(format!(
+                "{name} is encrypted; remove the passphrase from a copy: ssh-keygen -p -N '' -f COPY"
+            )));
+        }
         if !public_path.exists() {
             return Err(CliError::Invalid(format!(
                 "{name}.pub does not exist; `ssh-keygen -y` prints the public key"
@@ -79,6 +86,13 @@ impl Import {
             public_key: files::read_line(&public_path, "public key")?,
             set_default: self.default,
         };
+        let blob = key_blob(&key.public_key);
+        let start = [UNENCRYPTED_HEADER, &(blob.len() as u32).to_be_bytes(), &blob].concat();
+        if !may_start_with(&private_key, &start) {
+            return Err(CliError::Invalid(format!(
+                "{name}.pub is not the public key of {name}"
+            )));
+        }
         let krl = self.krl.as_deref().map(read_krl).transpose()?;
         let work =
             async |mount: &Mount<'_>, name: &str| import(mount, name, &key, krl.as_deref(), format).await;
@@ -87,6 +101,25 @@ impl Import {
             .run_named(ISSUER, &self.name, format, work)
             .await
     }
+}
+
+/// False if the key is in OpenSSH's format and starts differently. It compares base64, so that no secret is copied.
+fn may_start_with(private_key: &str, start: &[u8]) -> bool {
+    let expected = BASE64_STANDARD.encode(&start[..start.len() / 3 * 3]);
+    private_key
+        .split_once("BEGIN OPENSSH PRIVATE KEY-----")
+        .is_none_or(|(_, body)| {
+            body.split_whitespace()
+                .flat_map(str::bytes)
+                .take(expected.len())
+                .eq(expected.bytes())
+        })
+}
+
+/// The bytes of a public key's line; empty if it is malformed.
+fn key_blob(line: &str) -> Vec<u8> {
+    let encoded = line.split_whitespace().nth(1).unwrap_or_default();
+    BASE64_STANDARD.decode(encoded).unwrap_or_default()
 }
 
 async fn import(
@@ -98,9 +131,23 @@ async fn import(
 ) -> Result<(), CliError> {
     let (session, key_path) = (mount.session, mount.object_route("issuers/import", name)?);
     enable_mount(mount).await?;
+    match session
+        .send(VaultRequest::read(
+            &mount.route(&format!("issuer/{name}/public_key")),
+        ))
+        .await
+    {
+        Ok(response) if key_blob(&String::from_utf8_lossy(response.body())) != key_blob(&key.public_key) => {
+            return Err(CliError::Invalid(format!(
+                "another issuer of {mount} has the name {name}"
+            )));
+        }
+        Err(error) if !error.is_not_found() => return Err(error),
+        _ => {}
+    }
     let mut list = ImportedKrl::default();
     if let Some(krl) = krl {
-        let fields = json!({"krl": BASE64_STANDARD.encode(krl), "external": true});
+        let fields = json!({"krl": BASE64_STANDARD.encode(krl), "public_key": key.public_key});
         let request = VaultRequest::write(&mount.route("krl/import"), &fields);
         list = session.send(request.long_running()).await?.data()?;
     }
@@ -119,11 +166,6 @@ async fn import(
         );
         session.send(request.idempotent()).await?;
     }
-    if !list.issuer_ids.is_empty() && !list.issuer_ids.contains(&issuer.issuer_id) {
-        session.warn(
-            "the KRL names only other CAs; if it is the wrong one, repeat the command with the right one",
-        );
-    }
     session.warn(
         "its earlier certificates are not in the inventory, so reports and offboarding miss them; revoke them by file, key or key ID",
     );
@@ -135,7 +177,7 @@ async fn import(
     };
     format.print(&issuer, || {
         format!(
-            "The issuer {} is imported{}. Revocations: {}.\nReplace each host's KRL once with `{}`.",
+            "The issuer {} is imported{}. Revocations: {}.\nOn each host, run `{}` on a timer, and make FILE its only RevokedKeys.",
             mount.printed(label),
             if issuer.is_default {
                 ", and is the default"
@@ -143,7 +185,7 @@ async fn import(
                 ""
             },
             issuer.revocations,
-            mount.command("krl FILE --force")
+            mount.command("krl FILE")
         )
     })
 }

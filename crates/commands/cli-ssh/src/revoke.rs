@@ -5,10 +5,8 @@ use clap::{ArgGroup, Args};
 use conclave_cli_admin::text::{file_name, in_namespace};
 use conclave_cli_connection::vault::VaultRequest;
 use conclave_cli_io::{CliError, input::Confirmation, output::Format};
-use conclave_cli_pki::{Engine, ISSUER, Mount, MountArgs};
+use conclave_cli_pki::{Engine, ISSUER, Mount, MountArgs, visible_mounts};
 use conclave_client::ClientError;
-use conclave_vault_client::objects::MountTable;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -49,7 +47,12 @@ impl Revoke {
                 fields["issuer_ref"] = issuer.into();
             }
             let is_certificate = self.key.is_none() && self.key_id.is_none();
-            let paths = match is_certificate && self.mount.mount.is_none() && issuer.is_none() {
+            // Every mount with an imported CA can have a short number.
+            let is_unique = self
+                .serial
+                .as_ref()
+                .is_none_or(|serial| serial.len() > "0xffffffff".len());
+            let paths = match is_certificate && is_unique && self.mount.mount.is_none() && issuer.is_none() {
                 true => candidates(mount).await?,
                 false => vec![mount.route("")],
             };
@@ -101,7 +104,7 @@ impl Revoke {
         fields: &Value,
         format: Format,
     ) -> Result<(), CliError> {
-        let (mut paths, mut result, mut errors) = (Vec::new(), Value::Null, Vec::new());
+        let (mut paths, mut result, mut errors) = (Vec::<String>::new(), Value::Null, Vec::new());
         for path in candidates {
             let request = VaultRequest::write(&format!("{path}revoke"), fields).idempotent();
             match selected.session.send(request).await {
@@ -118,7 +121,15 @@ impl Revoke {
                 {
                     errors.push((path, error));
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    if !paths.is_empty() {
+                        selected.session.warn(&format!(
+                            "it is revoked in {}, but {path} failed",
+                            paths.join(" and ")
+                        ));
+                    }
+                    return Err(error);
+                }
             }
         }
         let failure = paths.is_empty().then(|| errors.remove(0).1);
@@ -142,19 +153,8 @@ impl Revoke {
 
 /// The paths of the mounts that may know the certificate, the selected one first. There is at least one.
 async fn candidates(selected: &Mount<'_>) -> Result<Vec<String>, CliError> {
-    #[derive(Default, Deserialize)]
-    struct VisibleMounts {
-        secret: MountTable,
-    }
-    let mut visible: VisibleMounts = match selected.session.read("sys/internal/ui/mounts").await {
-        Err(error) if error.is_denied() => VisibleMounts::default(),
-        result => result?.unwrap_or_default(),
-    };
     let own_path = selected.route("");
-    visible
-        .secret
-        .retain(|_, mount| mount.kind == selected.engine.name());
-    let mut paths = Vec::from_iter(visible.secret.into_keys());
+    let mut paths = visible_mounts(selected.session, "", selected.engine).await?;
     paths.sort_by_key(|path| *path != own_path);
     Ok(if paths.is_empty() { vec![own_path] } else { paths })
 }

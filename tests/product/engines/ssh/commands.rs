@@ -240,9 +240,13 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     station.write("ca", pairs[0]["private_key"].as_str().expect("a key"));
     station.fail("issuer import a ca", 2, "--krl");
     station.fail("issuer import a ca --nothing-revoked", 5, "ca.pub");
+    station.write("ca.pub", keys[1]);
+    station.fail("issuer import a ca --nothing-revoked", 5, "not the public key");
     station.write("ca.pub", keys[0]);
     station.write("old", &foreign_krl(&keys)[..60]);
     station.fail("issuer import a ca --krl old", 5, "truncated");
+    station.write("old", foreign_krl(&keys[1..]));
+    station.fail("issuer import a ca --krl old", 5, "only other CAs");
     root.get("ssh/issuer/a").await.expect(404);
     station.write("old", foreign_krl(&keys));
     for _ in 0..2 {
@@ -258,6 +262,7 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     call(&root, "krl/confirm", json!({"only": "restore"})).await;
     call(&root, "krl/confirm", json!({"issuer_ref": "a"})).await;
     assert!(is_incomplete().await);
+    station.fail("issuer import b ca --krl old", 5, "has the name b");
     station.fail("revoke --serial 42 --issuer a --yes", 5, "0x2a");
     station.succeed("revoke --serial 0x2a --issuer a --yes");
     station.fail("revoke --serial 0x2a --yes", 5, "--issuer");

@@ -217,7 +217,7 @@ async fn a_certificate_from_elsewhere_is_revoked_only_for_a_known_issuer() {
     call(
         &root,
         "krl/import",
-        json!({"krl": STANDARD.encode(other_krl), "external": true}),
+        json!({"krl": STANDARD.encode(other_krl), "public_key": first.issuer_key}),
     )
     .await;
 }
@@ -277,12 +277,18 @@ async fn after_a_restore_the_krl_waits_for_an_import_or_a_confirmation() {
 #[tokio::test]
 async fn a_deleted_issuer_stays_out_after_a_restore() {
     let (mut cluster, root) = start().await;
-    let leaked = sign(&root, json!({})).await;
+    let (user, accessor) = root.create_token(json!({})).await;
+    let leaked = sign(&user, json!({})).await;
     let next = call(&root, "issuers/import/next", json!({"key_type": "ed25519"})).await;
     let backup = cluster.path().join("ssh.backup").display().to_string();
     cluster.succeed(&["backup", "-o", &backup]);
     root.delete("ssh/issuer/default").await.expect(204);
     assert_eq!(inventory(&root, "", "state").await, ["revoked"]);
+    let exposure = cluster.run(&["report", "exposure", &accessor]);
+    assert!(
+        String::from_utf8_lossy(&exposure.stdout).contains("its CA is revoked"),
+        "{exposure:?}"
+    );
     let published = fetch(&root, "krl").await.expect(200).body;
 
     let root = restore(&mut cluster, &backup).await;
@@ -306,6 +312,11 @@ async fn a_deleted_issuer_stays_out_after_a_restore() {
         [leaked.issuer_entry()]
     );
     assert_rejected(&root, "sign/r", with_key(json!({})), "is revoked").await;
+    assert!(
+        cluster
+            .succeed(&["status"])
+            .contains("Role r in ssh/ cannot sign")
+    );
     call(&root, "config/issuers", json!({"default": "next"})).await;
     sign(&root, json!({})).await;
     assert_eq!(inventory(&root, "issuer_ref=next", "state").await, ["valid"]);
@@ -347,6 +358,17 @@ async fn a_revoked_key_or_key_id_loses_its_certificates_and_gets_no_more() {
     );
     let krl = STANDARD.encode(fetch(&root, "krl").await.expect(200).body);
     let outcome = call(&root, "krl/import", json!({ "krl": krl })).await;
+    root.write_policy("import", r#"path "ssh/krl/import" { capabilities = ["update"] }"#)
+        .await;
+    let (importer, _) = root.create_token(json!({"policies": ["import"]})).await;
+    call(&importer, "krl/import", json!({ "krl": krl })).await;
+    importer
+        .post(
+            "ssh/krl/import",
+            json!({"krl": STANDARD.encode(foreign_krl(&[]))}),
+        )
+        .await
+        .expect(403);
     assert_eq!([&outcome["entries"], &outcome["added"]], [5, 0]);
 }
 

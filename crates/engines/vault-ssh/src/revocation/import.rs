@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     format::{
+        SshPublicKey,
         certificate::Serial,
         krl::{Entry, KeyForm, Krl},
     },
@@ -17,6 +18,7 @@ use crate::{
     responses::{field_error, key_error},
 };
 use conclave_api::ApiResponse;
+use conclave_audit::Subject;
 use conclave_certificates::{CertificateStore, ListImport, Revocation};
 use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Action};
 use conclave_key_algorithms::{KeyError, SlowPool, decode_base64};
@@ -29,7 +31,7 @@ use conclave_vault::{
     fields::{Field, Fields, Kind, field},
     routes::RouteSpec,
 };
-use serde_json::json;
+use conclave_vault_policy::Operation;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::task::spawn_blocking;
 
@@ -43,12 +45,12 @@ const KRL: Field = field(
     "A KRL of this mount or of ssh-keygen, in base64.",
 )
 .required();
-const EXTERNAL: Field = field(
-    "external",
-    Kind::Flag,
-    "Whether it belongs to a CA that is being imported. It can then be another mount's, and never settles a restore.",
+const PUBLIC_KEY: Field = field(
+    "public_key",
+    Kind::Text,
+    "The CA that is about to be imported. The KRL must suit it, can be another mount's, and settles no restore.",
 );
-const FIELDS: [Field; 2] = [KRL, EXTERNAL];
+const FIELDS: [Field; 2] = [KRL, PUBLIC_KEY];
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
     let route = RouteSpec::new("Adds the entries of a KRL.")
@@ -68,8 +70,12 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         .await
         .map_err(key_error)?
         .map_err(field_error(KRL.name))?;
-    let is_external = fields.flag(EXTERNAL.name)?.unwrap_or_default();
-    let is_own = !is_external && krl.is_from(&mount_tag(mount)).map_err(field_error(KRL.name))?;
+    let line = fields.string(PUBLIC_KEY.name)?.filter(|line| !line.is_empty());
+    let new_ca = line
+        .map(|line| SshPublicKey::parse(&line))
+        .transpose()
+        .map_err(field_error(PUBLIC_KEY.name))?;
+    let is_own = new_ca.is_none() && krl.is_from(&mount_tag(mount)).map_err(field_error(KRL.name))?;
     let issuers = Issuers::current(&call).await?;
     let ids: Vec<String> = krl
         .sections
@@ -80,11 +86,16 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let outcome = if is_own {
         import_own(&call, &issuers, krl).await?
     } else {
-        call.require_version(CLUSTER_SETTINGS).await?;
-        warnings.extend(check_foreign(&issuers, &krl)?);
+        authorize_any_entry(&call).await?;
+        if !ids.is_empty() && new_ca.as_ref().is_some_and(|key| !ids.contains(&id_of(key))) {
+            return Err(invalid(
+                "the KRL names only other CAs; if it is the right one, use --nothing-revoked, and then `conclave ssh revocation import`",
+            ));
+        }
+        warnings.extend(check_foreign(&issuers, new_ca.as_ref(), &krl)?);
         let (entries, added) = (krl.entry_count() as u64, store_entries(&call, krl).await?);
         // A list that names no CA can only be meant for the one issuer that waits.
-        let is_implied = ids.is_empty() && !is_external && issuers.awaiting_krl().count() == 1;
+        let is_implied = ids.is_empty() && new_ca.is_none() && issuers.awaiting_krl().count() == 1;
         confirm_imports(&call, &issuers, &|issuer| is_implied || ids.contains(&issuer.id)).await?;
         let warning = withheld_warning(&call).await?;
         ListImport {
@@ -97,9 +108,37 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     warnings.extend(outcome.warning.clone());
     let issuers = Issuers::current(&call).await?;
     warnings.extend(issuers.all.iter().filter_map(|issuer| issuers.warning(issuer)));
-    let mut view = json!(outcome);
-    view["issuer_ids"] = json!(ids);
-    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &outcome, &warnings))
+}
+
+/// Entries other than serial numbers can do what `revoke-key` does, so they need its permission, except to repair a restore.
+async fn authorize_any_entry(call: &Call) -> Result<(), VaultError> {
+    call.require_version(CLUSTER_SETTINGS).await?;
+    let (namespace, path) = (
+        &call.address.namespace.path,
+        format!("{}revoke-key", call.address.mounted.path),
+    );
+    let is_allowed = call
+        .bearer
+        .acl()
+        .is_none_or(|acl| acl.may_allow(namespace, &path, Operation::Update));
+    if is_allowed || withheld_warning(call).await?.is_some() {
+        return Ok(());
+    }
+    let subject = Subject::Other("ssh KRL import");
+    Err(
+        match call
+            .app
+            .operations
+            .deny(&call.caller, Action::Revoke, subject, call.deadline())
+            .await
+        {
+            OperationError::Denied => VaultError::Forbidden(format!(
+                "permission denied: this KRL also needs `update` on {path}"
+            )),
+            error => error.into(),
+        },
+    )
 }
 
 async fn import_own(call: &Call, issuers: &Issuers, mut krl: Krl) -> Result<ListImport, VaultError> {
@@ -137,7 +176,7 @@ async fn revoke_deleted_issuers(call: &Call, issuers: &Issuers, krl: &mut Krl) -
         entries.retain(|entry| !keys.contains(entry));
     }
     if !ids.is_empty() {
-        call.require_version(CLUSTER_SETTINGS).await?;
+        authorize_any_entry(call).await?;
         let now_ms = call.app.cluster.view().time_ms();
         Issuers::change(call, |issuers, _| {
             ids.iter().for_each(|id| issuers.revoke(id, now_ms));
@@ -149,15 +188,21 @@ async fn revoke_deleted_issuers(call: &Call, issuers: &Issuers, krl: &mut Krl) -
 }
 
 /// Rejects a list that would make an issuer useless, and warns about what else will not work.
-fn check_foreign(issuers: &Issuers, krl: &Krl) -> Result<BTreeSet<String>, VaultError> {
+fn check_foreign(
+    issuers: &Issuers,
+    new_ca: Option<&SshPublicKey>,
+    krl: &Krl,
+) -> Result<BTreeSet<String>, VaultError> {
     let mut warnings = BTreeSet::new();
+    let mut signers = Vec::from_iter(new_ca.cloned());
     for issuer in &issuers.all {
-        if krl.has_key(&issuer.parsed_key()?) {
-            return Err(invalid(format!(
-                "the KRL revokes the key of the issuer {}; destroy that first",
-                issuer.label()
-            )));
-        }
+        signers.push(issuer.parsed_key()?);
+    }
+    if let Some(key) = signers.iter().find(|key| krl.has_key(key)) {
+        return Err(invalid(format!(
+            "the KRL revokes the CA {}, so that cannot be an issuer of this mount",
+            key.fingerprint()
+        )));
     }
     for (key, entries) in &krl.sections {
         let covers_new_serials = |entry: &Entry| match entry {
@@ -169,7 +214,9 @@ fn check_foreign(issuers: &Issuers, krl: &Krl) -> Result<BTreeSet<String>, Vault
         if entries.iter().any(covers_new_serials) {
             const PROBLEM: &str =
                 "a range in the KRL covers the serial numbers of future certificates, which start at 2^62";
-            let key = key.as_ref().filter(|key| issuers.find(&id_of(key)).is_none());
+            let key = key
+                .as_ref()
+                .filter(|key| signers.iter().all(|signer| signer.blob() != key.blob()));
             let fingerprint = key.ok_or_else(|| invalid(PROBLEM))?.fingerprint();
             warnings.insert(format!("do not sign with the CA {fingerprint}: {PROBLEM}"));
         }
@@ -202,7 +249,7 @@ async fn store_entries(call: &Call, krl: Krl) -> Result<u64, VaultError> {
     for _ in 0..2 {
         let revocations = missing_revocations(&store, krl.clone()).await?;
         if !revocations.iter().all(is_plain) {
-            call.require_version(CLUSTER_SETTINGS).await?;
+            authorize_any_entry(call).await?;
         }
         added += store.revoke_all(&call.caller, revocations).await?;
     }

@@ -20,7 +20,7 @@ pub(crate) use entries::{is_key_id_revoked, is_key_revoked};
 
 use crate::{issuers::Issuers, roles};
 use conclave_api::AppState;
-use conclave_certificates::{CertificateStore, ListSpec, MountDescription};
+use conclave_certificates::{CertificateProblem, CertificateStore, ListSpec, MountDescription};
 use conclave_key_algorithms::HashAlgorithm;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_vault::{call::Call, errors::VaultError, routes::RouteSpec};
@@ -51,15 +51,32 @@ pub(crate) fn describe<'a>(
 ) -> BoxFuture<'a, Result<MountDescription, OperationError>> {
     async move {
         let (issuers, _) = Issuers::load(app, mount).await?;
-        let expiry_warnings_ms = roles::select(app, mount, |role| {
-            Some(role.expiry_warning_ms).filter(|ms| *ms > 0)
+        let path = mount.namespace.path_of(&mount.path);
+        let mut description = MountDescription {
+            lists: Vec::from_iter(list_spec(&issuers)),
+            revoked_issuers: issuers.revoked.keys().cloned().collect(),
+            ..MountDescription::default()
+        };
+        let roles = roles::select(app, mount, |role| {
+            (role.issuer_ref.clone(), role.expiry_warning_ms)
         })
         .await?;
-        Ok(MountDescription {
-            lists: Vec::from_iter(list_spec(&issuers)),
-            expiry_warnings_ms,
-            ..MountDescription::default()
-        })
+        for (name, (issuer_ref, warning_ms)) in roles {
+            if let Err(error) = issuers.require_usable(&issuer_ref) {
+                let message = format!("Role {name} in {path} cannot sign: {}", error.message());
+                let advice = "Give the role an issuer, or delete it if it is no longer used.";
+                description.problems.push(CertificateProblem::new(
+                    CertificateProblem::ROLE,
+                    &path,
+                    message,
+                    advice,
+                ));
+            }
+            if warning_ms > 0 {
+                description.expiry_warnings_ms.insert(name, warning_ms);
+            }
+        }
+        Ok(description)
     }
     .boxed()
 }

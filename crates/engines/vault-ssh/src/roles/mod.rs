@@ -69,17 +69,17 @@ pub(crate) async fn issuer_references(
     app: &AppState,
     mount: &LocatedMount,
 ) -> Result<BTreeMap<String, String>, OperationError> {
-    select(app, mount, |role| Some(role.issuer_ref.clone())).await
+    select(app, mount, |role| role.issuer_ref.clone()).await
 }
 
-/// One setting of each role that has it, from this node's applied state.
+/// Some settings of each role, from this node's applied state.
 pub(crate) async fn select<T: Send + 'static>(
     app: &AppState,
     mount: &LocatedMount,
-    setting: fn(&Role) -> Option<T>,
+    setting: fn(&Role) -> T,
 ) -> Result<BTreeMap<String, T>, OperationError> {
     let (registry, accessor) = (app.operations.registry(), &mount.mount.accessor);
-    let pick = move |name: &str, role: Arc<Role>| Some((name.split_once('/')?.1.to_owned(), setting(&role)?));
+    let pick = move |name: &str, role: Arc<Role>| Some((name.split_once('/')?.1.to_owned(), setting(&role)));
     let page = registry.page(
         &mount.namespace.home,
         accessor,
