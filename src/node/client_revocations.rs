@@ -2,12 +2,30 @@
 
 use conclave_api::AppState;
 use conclave_certificates::ChainCheck;
-use conclave_identity::{AuthzPreconditions, CallerAuthError, CertificateCheck, ConnectionIdentity};
+use conclave_cluster::{command::Precondition, model::SecretId};
+use conclave_identity::{
+    Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, CallerAuthError, CertificateCheck,
+    ConnectionIdentity, PreconditionGranularity,
+};
 use conclave_server::Tls;
 use conclave_service::operations::OperationError;
 use futures::{FutureExt, future::BoxFuture};
-use std::sync::{Arc, Weak};
-use tokio::time::Instant;
+use rustls_pki_types::CertificateDer;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, timeout_at};
+
+/// For how long a certificate counts as being from a CA that no mount has.
+const UNRELATED_TTL: Duration = Duration::from_secs(1);
+/// How long its request then waits for the CAs of the mounts.
+const LOAD_TIMEOUT: Duration = Duration::from_millis(250);
+/// It never holds, so the request's authorizer runs before the request has any effect.
+const UNCHECKED: Precondition = Precondition::Unchanged {
+    secret: SecretId([0; 16]),
+    revision: 0,
+};
 
 pub(super) struct ClientRevocations {
     /// It owns this check.
@@ -20,12 +38,32 @@ impl CertificateCheck for ClientRevocations {
         &'a self,
         connection: &'a ConnectionIdentity,
         basis: AuthzPreconditions,
-        _: Instant,
+        deadline: Instant,
     ) -> BoxFuture<'a, Result<AuthzPreconditions, CallerAuthError>> {
         async move {
-            match self.is_revoked(connection).await {
+            let app = self.app.upgrade().ok_or(AuthzError::Changed)?;
+            let is_related = match ChainCheck::was_related(&app, &connection.for_logins[..]) {
+                Some((false, age)) if age < UNRELATED_TTL => return Ok(basis),
+                relation => relation.is_some_and(|(is_related, _)| is_related),
+            };
+            let client = PresentedChain {
+                app,
+                tls: self.tls.clone(),
+                chain: connection.for_logins.clone(),
+            };
+            let deadline = if is_related {
+                deadline
+            } else {
+                Instant::now() + LOAD_TIMEOUT
+            };
+            let result = timeout_at(deadline, client.is_revoked()).await;
+            match result.unwrap_or(Err(OperationError::Overloaded)) {
                 Ok(false) => Ok(basis),
                 Ok(true) => Err(CallerAuthError::CertificateRevoked),
+                // Only the routes with which operators repair a node ignore this precondition.
+                Err(error) if !is_related || matches!(error, OperationError::Sealed { .. }) => {
+                    Ok(basis.and(Arc::new(client), vec![UNCHECKED]))
+                }
                 Err(error) => Err(CallerAuthError::Unjudged(error.into())),
             }
         }
@@ -33,21 +71,37 @@ impl CertificateCheck for ClientRevocations {
     }
 }
 
-impl ClientRevocations {
-    async fn is_revoked(&self, connection: &ConnectionIdentity) -> Result<bool, OperationError> {
-        let (app, chain) = (
-            self.app.upgrade().ok_or(OperationError::Changing)?,
-            &connection.for_logins[..],
-        );
-        if ChainCheck::is_unrelated(&app, chain) {
-            return Ok(false);
+/// The certificates of one request.
+struct PresentedChain {
+    app: Arc<AppState>,
+    tls: Arc<Tls>,
+    chain: Arc<[CertificateDer<'static>]>,
+}
+
+impl Authorizer for PresentedChain {
+    fn judge(
+        &self,
+        _: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
+        async move {
+            self.app
+                .cluster
+                .read_barrier(deadline)
+                .await
+                .map_err(OperationError::from)?;
+            Ok(AuthzDecision {
+                is_allowed: !self.is_revoked().await?,
+                by: Vec::new(),
+            })
         }
-        let chains = match ChainCheck::new(&app).await {
-            Ok(chains) => chains,
-            Err(error @ OperationError::Overloaded) => return Err(error),
-            // A sealed or corrupt node knows no revocations, and operators need their certificates to repair it.
-            Err(_) => return Ok(false),
-        };
+        .boxed()
+    }
+}
+
+impl PresentedChain {
+    async fn is_revoked(&self) -> Result<bool, OperationError> {
+        let (chains, chain) = (ChainCheck::new(&self.app).await?, &self.chain[..]);
         let mut unrevoked = Vec::new();
         for certificate in chain {
             match chains.certificate(certificate)? {

@@ -1,35 +1,15 @@
-//! The CAs of all PKI mounts, cached until a mount table or a mount's issuers change. Revocations are not cached.
+//! The CAs of all PKI mounts, and which of them signed a certificate. It has no revocations of certificates.
 
-use crate::{Result, store::lock};
-use conclave_api::AppState;
-use conclave_cluster::{
-    command::Precondition,
-    model::{NameKey, SecretId},
-    node::Change,
-};
-use conclave_service::{
-    mounts::{LocatedMount, Namespace},
-    operations::OperationError,
-};
+use crate::ca_cache::LoadedMount;
+use conclave_cluster::command::Precondition;
 use conclave_types::{cache::BoundedCache, name::StorePath};
-use conclave_x509::{Certificate, Name};
-use futures::{FutureExt, future::BoxFuture};
+use conclave_x509::{Certificate, Name, SubjectKey};
 use std::{
-    collections::{HashMap, HashSet},
-    convert::Infallible,
+    collections::HashMap,
     ops::Range,
-    sync::{Arc, Mutex, OnceLock},
-    time::Duration,
-};
-use tokio::{
-    sync::{
-        Mutex as AsyncMutex,
-        broadcast::{Receiver, error::TryRecvError},
-    },
-    time::{Instant, timeout_at},
+    sync::{Arc, OnceLock},
 };
 
-const RECENT: Duration = Duration::from_secs(1);
 const LINK_CACHE_BYTES_MAX: usize = 16 << 20;
 /// How many CAs with the right name are tried although a certificate names another key ID. Some verifiers ignore that ID.
 const UNLIKELY_SIGNERS_MAX: usize = 16;
@@ -37,10 +17,20 @@ const UNLIKELY_SIGNERS_MAX: usize = 16;
 /// A mount's issuers, oldest first.
 pub struct MountIssuers {
     pub issuers: Vec<CaCertificate>,
+    pub spare_keys: Vec<SpareKey>,
     pub unchanged: Precondition,
 }
 
+/// A private key without an issuer. What a deleted issuer had revoked stays revoked.
+#[derive(Clone)]
+pub struct SpareKey {
+    pub public_key: SubjectKey,
+    /// Returns the list of a CA with this subject and key.
+    pub list_name: fn(&Name, &SubjectKey) -> String,
+}
+
 /// One issuer of a mount.
+#[derive(Clone)]
 pub struct CaCertificate {
     pub id: String,
     pub certificate: Certificate,
@@ -52,31 +42,28 @@ pub struct CaCertificate {
     pub revoked_ms: Option<u64>,
 }
 
-/// Reads a mount's issuers from this node's applied state. `None` for another kind of mount.
-type IssuerSource = for<'a> fn(&'a AppState, &'a LocatedMount) -> BoxFuture<'a, Result<Option<MountIssuers>>>;
-
-static SOURCE: OnceLock<IssuerSource> = OnceLock::new();
-
-/// Sets where CAs come from, because this crate must not know the engine. Only the first call has an effect.
-pub fn register_issuer_source(source: IssuerSource) {
-    let _ = SOURCE.set(source);
-}
-
 /// Other types refer to a CA by its position in `cas`.
 pub(crate) struct CaDirectory {
     pub cas: Vec<MountedCa>,
     by_mount: HashMap<StorePath, Range<usize>>,
     /// The CAs whose mounts have their private keys.
     key_holders: HashMap<Name, Vec<usize>>,
+    /// Each with its key ID and its mount. The list's name depends on the certificate.
+    spare_keys: Vec<(Vec<u8>, SpareKey, MountedList)>,
     links: BoundedCache<Vec<u8>, Arc<Link>>,
+}
+
+/// A revocation list in one mount.
+#[derive(Clone)]
+pub(crate) struct MountedList {
+    pub mount: String,
+    pub store: StorePath,
+    pub name: String,
 }
 
 /// The issuers of one mount that have the same subject and key.
 pub(crate) struct MountedCa {
-    /// Its path from the root namespace.
-    pub mount: String,
-    pub store: StorePath,
-    pub list: String,
+    pub list: MountedList,
     pub issuers: Vec<CaCertificate>,
     /// See [`CaDirectory::keyless_parent`].
     keyless_parents: Vec<OnceLock<Option<usize>>>,
@@ -89,88 +76,41 @@ pub(crate) struct Link {
     pub is_root: bool,
     /// The CA that signed it, once for each mount. A root has none.
     pub signers: Vec<usize>,
+    /// The signer's lists in the mounts that have only its key.
+    pub former_lists: Vec<MountedList>,
     /// The issuers whose own certificate it is: each a CA, and a position among its issuers.
     pub issuers: Vec<(usize, usize)>,
 }
 
-#[derive(Default)]
-struct Cache {
-    /// The lock lets one task at a time load the directory.
-    sources: AsyncMutex<Option<Sources>>,
-    /// The last directory, and when it was known to be current.
-    last: Mutex<Option<(Arc<CaDirectory>, Instant)>>,
-}
-
-/// The records that a directory was read from.
-struct Sources {
-    changes: Receiver<Change>,
-    existing: HashSet<SecretId>,
-    absent: HashSet<NameKey>,
-}
-
 impl CaDirectory {
-    /// The directory as of this node's applied state.
-    pub(crate) async fn current(app: &AppState) -> Result<Arc<Self>> {
-        let cache = Cache::of(app);
-        let guard = timeout_at(app.deadline(), cache.sources.lock()).await;
-        let mut guard = guard.map_err(|_| OperationError::Overloaded)?;
-        if let Some(mut sources) = guard.take()
-            && sources.are_unchanged(app)?
-            && let Some((directory, time)) = lock(&cache.last).as_mut()
-        {
-            (*guard, *time) = (Some(sources), Instant::now());
-            return Ok(directory.clone());
-        }
-        let (directory, sources) = Self::load(app).boxed().await?;
-        let directory = Arc::new(directory);
-        *lock(&cache.last) = Some((directory.clone(), Instant::now()));
-        *guard = Some(sources);
-        Ok(directory)
-    }
-
-    /// The directory, if it was current within the last second.
-    pub(crate) fn recent(app: &AppState) -> Option<Arc<Self>> {
-        let (directory, time) = lock(&Cache::of(app).last).clone()?;
-        (time.elapsed() < RECENT).then_some(directory)
-    }
-
-    async fn load(app: &AppState) -> Result<(Self, Sources)> {
-        let mut sources = Sources {
-            changes: app.cluster.changes(),
-            existing: HashSet::new(),
-            absent: HashSet::new(),
-        };
+    pub(crate) fn new<'a>(mounts: impl Iterator<Item = &'a LoadedMount>) -> Self {
         let mut directory = Self {
             cas: Vec::new(),
             by_mount: HashMap::new(),
             key_holders: HashMap::new(),
+            spare_keys: Vec::new(),
             links: BoundedCache::new(LINK_CACHE_BYTES_MAX),
         };
-        let (mut namespaces, deadline) = (vec![Namespace::root()], app.deadline());
-        while let Some((namespace, source)) = namespaces.pop().zip(SOURCE.get()) {
-            let records = app
-                .operations
-                .registry()
-                .records(&namespace.home, deadline)
-                .await?;
-            sources.add(records.unchanged());
-            namespaces.extend(unless_corrupt(
-                app.mounts.namespaces_in(&namespace, deadline).await,
-            )?);
-            for mount in unless_corrupt(app.mounts.all(&namespace, deadline).await)? {
-                if let Some(MountIssuers { issuers, unchanged }) = unless_corrupt(source(app, &mount).await)?
-                {
-                    sources.add(unchanged);
-                    directory.add(&mount, issuers);
-                }
+        for mount in mounts {
+            if !directory.by_mount.contains_key(&mount.store) {
+                directory.add(mount);
             }
         }
-        Ok((directory, sources))
+        directory
     }
 
-    fn add(&mut self, mount: &LocatedMount, issuers: Vec<CaCertificate>) {
+    fn add(&mut self, mount: &LoadedMount) {
+        let list = |name: &str| MountedList {
+            mount: mount.path.clone(),
+            store: mount.store.clone(),
+            name: name.to_owned(),
+        };
+        for key in &mount.content.spare_keys {
+            self.spare_keys
+                .push((key.public_key.key_id(), key.clone(), list("")));
+        }
         let (start, mut positions) = (self.cas.len(), HashMap::new());
-        for issuer in issuers {
+        for issuer in &mount.content.issuers {
             let position = *positions.entry(issuer.list.clone()).or_insert(self.cas.len());
             if position == self.cas.len() {
                 if issuer.has_key {
@@ -178,17 +118,15 @@ impl CaDirectory {
                     self.key_holders.entry(subject).or_default().push(position);
                 }
                 self.cas.push(MountedCa {
-                    mount: mount.namespace.path_of(&mount.path),
-                    store: mount.store(),
-                    list: issuer.list.clone(),
+                    list: list(&issuer.list),
                     issuers: Vec::new(),
                     keyless_parents: Vec::new(),
                 });
             }
-            self.cas[position].issuers.push(issuer);
+            self.cas[position].issuers.push(issuer.clone());
             self.cas[position].keyless_parents.push(OnceLock::new());
         }
-        self.by_mount.insert(mount.store(), start..self.cas.len());
+        self.by_mount.insert(mount.store.clone(), start..self.cas.len());
     }
 
     pub(crate) fn cas_of(&self, store: &StorePath) -> Range<usize> {
@@ -197,11 +135,11 @@ impl CaDirectory {
 
     /// Whether a mount has the key of this certificate's signer or, for a CA, its own.
     pub(crate) fn knows(&self, der: &[u8]) -> bool {
-        if self.key_holders.is_empty() {
+        if self.key_holders.is_empty() && self.spare_keys.is_empty() {
             return false;
         }
         let link = self.link(der);
-        !(link.signers.is_empty() && link.issuers.is_empty())
+        !(link.signers.is_empty() && link.former_lists.is_empty() && link.issuers.is_empty())
     }
 
     pub(crate) fn link(&self, der: &[u8]) -> Arc<Link> {
@@ -226,13 +164,31 @@ impl CaDirectory {
         {
             link.signers = holders(&certificate.issuer);
             link.signers
-                .retain(|ca| self.cas[*ca].list == self.cas[signer].list);
+                .retain(|ca| self.cas[*ca].list.name == self.cas[signer].list.name);
         }
         for ca in holders(&certificate.subject) {
             // Only the signed fields are compared, because anyone can turn an ECDSA signature into a second valid one.
             let is_same = |issuer: &CaCertificate| *issuer.certificate == **certificate;
             let position = self.cas[ca].issuers.iter().position(is_same);
             link.issuers.extend(position.map(|position| (ca, position)));
+        }
+        let (likely, unlikely): (Vec<_>, Vec<_>) = self
+            .spare_keys
+            .iter()
+            .partition(|(key_id, ..)| certificate.authority_key_id.as_ref() == Some(key_id));
+        let unlikely_count = if link.signers.is_empty() {
+            UNLIKELY_SIGNERS_MAX
+        } else {
+            0
+        };
+        for (_, key, list) in likely
+            .into_iter()
+            .chain(unlikely.into_iter().take(unlikely_count))
+        {
+            if certificate.is_signed_with(&key.public_key) {
+                let name = (key.list_name)(&certificate.issuer, &key.public_key);
+                link.former_lists.push(MountedList { name, ..list.clone() });
+            }
         }
         link
     }
@@ -242,7 +198,7 @@ impl CaDirectory {
         let ca = &self.cas[ca];
         *ca.keyless_parents[position].get_or_init(|| {
             let certificate = &ca.issuers[position].certificate;
-            let candidates = self.cas_of(&ca.store).filter(|other| {
+            let candidates = self.cas_of(&ca.list.store).filter(|other| {
                 let issuer = &self.cas[*other].issuers[0];
                 !issuer.has_key && issuer.certificate.subject == certificate.issuer
             });
@@ -265,55 +221,5 @@ impl CaDirectory {
             let signer = certificates(*ca).find(|signer| signer.can_sign_certificates());
             signer.is_some_and(|signer| certificate.is_signed_by(signer))
         })
-    }
-}
-
-impl Cache {
-    /// The registry drops it when the node is sealed.
-    fn of(app: &AppState) -> Arc<Self> {
-        let build = || Ok::<_, Infallible>((Self::default(), size_of::<Self>()));
-        let Ok(cache) = app
-            .operations
-            .registry()
-            .computed()
-            .get_or_build("CA directory", 0, |_| true, build);
-        cache
-    }
-}
-
-impl Sources {
-    fn add(&mut self, unchanged: Precondition) {
-        if let Precondition::Unchanged { secret, .. } = unchanged {
-            self.existing.insert(secret);
-        } else if let Precondition::StillThere { place, .. } = unchanged {
-            self.absent.insert(place);
-        }
-    }
-
-    /// Reads the changes since the last call, so its cost does not grow with the number of mounts.
-    fn are_unchanged(&mut self, app: &AppState) -> Result<bool> {
-        loop {
-            let secret = match self.changes.try_recv() {
-                Ok(Change::Secret { secret, .. }) if !self.existing.contains(&secret) => secret,
-                Err(TryRecvError::Empty) => return Ok(true),
-                _ => return Ok(false),
-            };
-            if !self.absent.is_empty()
-                && let Some(record) = app.cluster.view().secret(&secret)?
-                && record
-                    .place
-                    .is_some_and(|name_key| self.absent.contains(&name_key))
-            {
-                return Ok(false);
-            }
-        }
-    }
-}
-
-/// One corrupt record must not stop the logins and the issuers of all other mounts. The status reports it.
-fn unless_corrupt<T: Default>(result: Result<T>) -> Result<T> {
-    match result {
-        Err(OperationError::Damaged(_)) => Ok(T::default()),
-        result => result,
     }
 }

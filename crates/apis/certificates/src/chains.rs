@@ -6,14 +6,20 @@
 
 use crate::{
     Result, Snapshot,
-    ca_directory::{CaDirectory, Link},
+    ca_cache::CaCache,
+    ca_directory::{CaDirectory, Link, MountedList},
+    status::revoked_ssh_issuers,
 };
 use conclave_api::AppState;
 use conclave_cluster::state::StateView;
 use conclave_seal::Keyring;
 use conclave_types::name::StorePath;
 use futures::{FutureExt, future::BoxFuture};
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// The number of CAs above a certificate that are checked.
 const DEPTH_MAX: usize = 32;
@@ -25,6 +31,7 @@ pub struct ChainCheck {
     view: Arc<StateView>,
     keyring: Arc<Keyring>,
     is_for_verifiers: bool,
+    revoked_ssh_issuers: HashMap<StorePath, HashSet<String>>,
 }
 
 /// The revocation of a certificate, or of a CA above it.
@@ -38,21 +45,25 @@ pub struct ChainRevocation {
 impl ChainCheck {
     pub fn new(app: &AppState) -> BoxFuture<'_, Result<Self>> {
         async move {
-            let directory = CaDirectory::current(app).await?;
+            let directory = CaCache::of(app).current(app).await?;
             Ok(Self {
                 directory,
                 view: app.cluster.view(),
                 keyring: app.sealer.keyring()?,
                 is_for_verifiers: false,
+                revoked_ssh_issuers: HashMap::new(),
             })
         }
         .boxed()
     }
 
-    /// Whether no mount could revoke any of these certificates a second ago. It reads no state, and never waits.
-    pub fn is_unrelated(app: &AppState, chain: &[impl AsRef<[u8]>]) -> bool {
-        CaDirectory::recent(app)
-            .is_some_and(|directory| !chain.iter().any(|der| directory.knows(der.as_ref())))
+    /// Whether a mount could revoke any of these certificates at the last check, and how long ago that was. It reads no state.
+    pub fn was_related(app: &AppState, chain: &[impl AsRef<[u8]>]) -> Option<(bool, Duration)> {
+        let (directory, time) = CaCache::of(app).last()?;
+        Some((
+            chain.iter().any(|der| directory.knows(der.as_ref())),
+            time.elapsed(),
+        ))
     }
 
     /// Ignores the revoked issuers that are on no CRL, such as roots, because other verifiers still accept them.
@@ -62,6 +73,20 @@ impl ChainCheck {
             is_for_verifiers: true,
             ..self
         }
+    }
+
+    /// Adds the CAs that SSH mounts have revoked. It reads each of those mounts.
+    pub fn with_ssh_issuers(mut self, app: &Arc<AppState>) -> BoxFuture<'_, Result<Self>> {
+        async move {
+            self.revoked_ssh_issuers = revoked_ssh_issuers(app).await?;
+            Ok(self)
+        }
+        .boxed()
+    }
+
+    pub fn is_ssh_issuer_revoked(&self, mount: &StorePath, id: &str) -> bool {
+        let ids = self.revoked_ssh_issuers.get(mount);
+        ids.is_some_and(|ids| ids.contains(id))
     }
 
     /// Checks any certificate, which need not be stored.
@@ -91,7 +116,7 @@ impl ChainCheck {
         match self
             .directory
             .cas_of(mount)
-            .find(|ca| self.directory.cas[*ca].list == list)
+            .find(|ca| self.directory.cas[*ca].list.name == list)
         {
             Some(ca) => Ok(PathSearch::new(self).ca(ca)?.into_revocation()),
             None => Ok(None),
@@ -103,20 +128,19 @@ impl ChainCheck {
         let mut lists = HashMap::new();
         for ca in self.directory.cas_of(mount) {
             if let PathState::Revoked(revocation) = PathSearch::new(self).ca(ca)? {
-                lists.insert(self.directory.cas[ca].list.clone(), revocation.revoked_ms);
+                lists.insert(self.directory.cas[ca].list.name.clone(), revocation.revoked_ms);
             }
         }
         Ok(lists)
     }
 
     /// The entry for a serial number on a CA's list.
-    fn entry(&self, ca: usize, serial: &str) -> Result<Option<ChainRevocation>> {
-        let ca = &self.directory.cas[ca];
-        let snapshot = Snapshot::new(self.view.clone(), self.keyring.clone(), &ca.store, 0);
+    fn entry(&self, list: &MountedList, serial: &str) -> Result<Option<ChainRevocation>> {
+        let snapshot = Snapshot::new(self.view.clone(), self.keyring.clone(), &list.store, 0);
         Ok(snapshot
-            .revocation(&ca.list, serial)?
+            .revocation(&list.name, serial)?
             .map(|revocation| ChainRevocation {
-                mount: ca.mount.clone(),
+                mount: list.mount.clone(),
                 revoked_ms: revocation.revoked_ms,
             }))
     }
@@ -150,9 +174,17 @@ impl<'a> PathSearch<'a> {
 
     /// Any mount with the signer's key can revoke. So importing a leaked key undoes nothing.
     fn link(&mut self, link: &Link) -> Result<PathState> {
+        for list in &link.former_lists {
+            if let Some(revocation) = self.check.entry(list, &link.serial)? {
+                return Ok(PathState::Revoked(revocation));
+            }
+        }
         let mut state = PathState::Valid;
         for signer in &link.signers {
-            if let Some(revocation) = self.check.entry(*signer, &link.serial)? {
+            if let Some(revocation) = self
+                .check
+                .entry(&self.check.directory.cas[*signer].list, &link.serial)?
+            {
                 return Ok(PathState::Revoked(revocation));
             }
             match self.ca(*signer)? {
@@ -196,7 +228,7 @@ impl<'a> PathSearch<'a> {
         let mounted_ca = &check.directory.cas[ca];
         let issuer = &mounted_ca.issuers[position];
         if let Some(revoked_ms) = issuer.revoked_ms.filter(|_| !check.is_for_verifiers) {
-            let mount = mounted_ca.mount.clone();
+            let mount = mounted_ca.list.mount.clone();
             return Ok(PathState::Revoked(ChainRevocation { mount, revoked_ms }));
         }
         let link = check.directory.link(issuer.certificate.as_der());
@@ -205,7 +237,7 @@ impl<'a> PathSearch<'a> {
         {
             // The mount can have imported an offline parent's CRL. Marking an issuer stores such an entry too.
             if issuer.revoked_ms.is_none()
-                && let Some(revocation) = check.entry(parent, &link.serial)?
+                && let Some(revocation) = check.entry(&check.directory.cas[parent].list, &link.serial)?
             {
                 return Ok(PathState::Revoked(revocation));
             }

@@ -40,7 +40,7 @@ pub use import::enable_mount;
 pub use inventory::Inventory;
 pub use mount::{Engine, ISSUER, MountArgs, ROLE};
 pub use revocation::{Revocations, read_krl, send_revocation};
-pub use revoke::{Revoke, RevokedCertificate};
+pub use revoke::{Revoke, RevokedCertificate, visible_mounts};
 pub use setup::parse_list_item;
 
 use clap::Subcommand;

@@ -1,6 +1,6 @@
 //! `conclave pki revoke`: finds the mounts that can revoke a certificate, and revokes it there.
 
-use crate::{Engine, ISSUER, Mount, MountArgs, send_revocation};
+use crate::{Engine, ISSUER, Mount, MountArgs, issue::read_bytes, send_revocation};
 use conclave_cli_admin::text::in_namespace;
 use conclave_cli_connection::vault::{Lookup, VaultRequest, VaultSession, path_segment};
 use conclave_cli_io::{CliError, input::Confirmation, output::Format};
@@ -92,15 +92,23 @@ impl Revoke<'_> {
         format: Format,
     ) -> Result<bool, CliError> {
         let work = async |session: &VaultSession| {
-            // The search is optional, so it needs no permission. The request that replaces it reports any error.
             match self.search(session, subject, format).await {
                 Ok(Some(location)) => {
                     self.revoke(session, subject, &location, also_on_nodes, format)
                         .await?;
                     Ok(true)
                 }
-                Err(error @ CliError::Usage(_)) if !also_on_nodes => Err(error),
-                _ => Ok(false),
+                Ok(None) => Ok(false),
+                // The search needs no permission, and a named mount reports its own errors.
+                Err(error) if error.is_denied() || self.mount.mount.is_some() => Ok(false),
+                Err(error) => {
+                    if also_on_nodes {
+                        format.warn(
+                            "nothing was revoked; `conclave tls revoke` needs no mount, but changes no CRL",
+                        );
+                    }
+                    Err(error)
+                }
             }
         };
         VaultSession::run(&self.mount.scope, format, work).await
@@ -116,7 +124,7 @@ impl Revoke<'_> {
         let public = VaultSession::without_token(&self.mount.scope, format)?;
         let mut mounts = match &self.mount.mount {
             Some(path) => vec![format!("{}/", path.trim_matches('/'))],
-            None => pki_mounts(session, "").await?,
+            None => visible_mounts(session, "", EngineKind::Pki).await?,
         };
         let mut namespaces = VecDeque::new();
         let certificate = match subject {
@@ -141,7 +149,7 @@ impl Revoke<'_> {
             if let Lookup::Found(children) = session.look_up::<Keys>(request).await? {
                 for child in children.keys {
                     let namespace = format!("{parent}{}/", child.trim_end_matches('/'));
-                    let mounts = pki_mounts(session, &namespace).await?;
+                    let mounts = visible_mounts(session, &namespace, EngineKind::Pki).await?;
                     targets.extend(find_targets(&public, mounts, &certificate).await?);
                     namespaces.push_back(namespace);
                 }
@@ -247,16 +255,27 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// The first certificate of a file.
+/// The first certificate of a file in PEM or DER.
 fn read_file(path: &Path) -> Result<Certificate, CliError> {
+    // A pipe can be read only once.
+    if path.is_file()
+        && let Ok(bytes) = read_bytes(path)
+        && let Ok(certificate) = Certificate::from_der(&bytes)
+    {
+        return Ok(certificate);
+    }
     let chain = pem::certificates(path).map_err(|error| CliError::Invalid(error.to_string()))?;
     let certificate = chain.first().and_then(|der| Certificate::from_der(der).ok());
     certificate
         .ok_or_else(|| CliError::Invalid(format!("{}: the certificate cannot be parsed", path.display())))
 }
 
-/// The PKI mounts of a namespace that the token may use.
-async fn pki_mounts(session: &VaultSession, namespace: &str) -> Result<Vec<String>, CliError> {
+/// The mounts of one kind in a namespace that the token may use.
+pub async fn visible_mounts(
+    session: &VaultSession,
+    namespace: &str,
+    kind: EngineKind,
+) -> Result<Vec<String>, CliError> {
     #[derive(Deserialize)]
     struct VisibleMounts {
         secret: MountTable,
@@ -265,7 +284,7 @@ async fn pki_mounts(session: &VaultSession, namespace: &str) -> Result<Vec<Strin
     let Lookup::Found(VisibleMounts { mut secret }) = session.look_up(request).await? else {
         return Ok(Vec::new());
     };
-    secret.retain(|_, mount| EngineKind::parse(&mount.kind) == Some(EngineKind::Pki));
+    secret.retain(|_, mount| EngineKind::parse(&mount.kind) == Some(kind));
     Ok(secret.keys().map(|path| format!("{namespace}{path}")).collect())
 }
 
@@ -307,7 +326,12 @@ async fn find_targets(
             .await?;
         let (list, mut has_signer, mut issuer_id) = (list.unwrap_or_default(), false, None);
         for (id, info) in list["key_info"].as_object().into_iter().flatten() {
-            if let Some(issuer) = read_certificate(public, &format!("{mount}issuer/{id}/json")).await? {
+            let is_candidate = [&certificate.issuer, &certificate.subject]
+                .iter()
+                .any(|name| info["subject"] == name.to_string().as_str());
+            if is_candidate
+                && let Some(issuer) = read_certificate(public, &format!("{mount}issuer/{id}/json")).await?
+            {
                 has_signer |= info["key_id"] != "" && certificate.is_signed_by(&issuer);
                 if issuer == *certificate {
                     issuer_id = Some(id.clone());

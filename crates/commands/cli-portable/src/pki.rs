@@ -3,6 +3,7 @@
 use crate::{CliError, input::Confirmation, output::Format, tls};
 use clap::{Args, Command, Subcommand};
 use conclave_cli_pki::{MountAction, MountArgs, Revoke, RevokedCertificate};
+use conclave_files::pem;
 use std::path::PathBuf;
 
 /// Run CAs in PKI mounts, and issue their certificates
@@ -28,7 +29,7 @@ enum Action {
     #[command(group(clap::ArgGroup::new("which").required(true)))]
     #[command(override_usage = "conclave pki revoke [OPTIONS] <--serial <HEX>|CERTIFICATE>")]
     Revoke {
-        /// The certificate's PEM file
+        /// The certificate's file, in PEM or DER
         #[arg(group = "which")]
         certificate: Option<PathBuf>,
         #[arg(long, hide = true, value_name = "HEX", group = "which", conflicts_with_all = ["mount", "namespace"])]
@@ -81,7 +82,8 @@ impl Pki {
                     if target.mount.is_some() || target.scope.is_explicit() {
                         return revoke.run(format).await;
                     }
-                    if tls::has_other_ca(path) && revoke.run_also_on_nodes(format).await? {
+                    let may_be_of_mount = tls::has_other_ca(path) || pem::certificates(path).is_err();
+                    if may_be_of_mount && revoke.run_also_on_nodes(format).await? {
                         return Ok(());
                     }
                 }

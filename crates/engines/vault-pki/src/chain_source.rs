@@ -1,36 +1,48 @@
 //! Gives a mount's issuers to the check of chains.
 
-use crate::{TYPE, authority::Authority};
+use crate::authority::{AuthorityRecord, RECORD_NAME, list_name_of};
 use conclave_api::AppState;
-use conclave_certificates::{CaCertificate, MountIssuers};
-use conclave_service::{
-    mounts::{Engine, LocatedMount},
-    operations::OperationError,
-};
+use conclave_certificates::{CaCertificate, MountIssuers, SpareKey};
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
 use futures::{FutureExt, future::BoxFuture};
+use std::collections::HashSet;
 
-/// A mount's issuers in this node's applied state. `None` if it is not a PKI mount.
+/// A mount's issuers in this node's applied state. The mount can be removed, or of another type.
 pub fn mount_issuers<'a>(
     app: &'a AppState,
-    mount: &'a LocatedMount,
-) -> BoxFuture<'a, Result<Option<MountIssuers>, OperationError>> {
+    home: &'a NamespacePath,
+    accessor: &'a str,
+) -> BoxFuture<'a, Result<MountIssuers, OperationError>> {
     async move {
-        if mount.mount.engine != Engine::Registered(&TYPE) {
-            return Ok(None);
-        }
-        let authority = Authority::local(app, mount).await?;
-        let issuers = authority.issuers().map(|issuer| CaCertificate {
+        let (registry, name) = (app.operations.registry(), format!("{accessor}/{RECORD_NAME}"));
+        let lookup = registry
+            .lookup::<AuthorityRecord>(home, &name, app.deadline())
+            .await?;
+        let record = lookup.record.unwrap_or_default();
+        let issuers = record.issuer_records().iter();
+        let used_keys: HashSet<&String> = issuers
+            .clone()
+            .filter_map(|issuer| issuer.key_id.as_ref())
+            .collect();
+        let issuers = issuers.map(|issuer| CaCertificate {
             id: issuer.id.clone(),
             certificate: issuer.certificate.clone(),
             list: issuer.list_name(),
-            has_key: issuer.key().is_some(),
+            has_key: issuer.key_id.is_some(),
             created_ms: issuer.created_ms,
             revoked_ms: issuer.revoked_ms,
         });
-        Ok(Some(MountIssuers {
+        let spare_keys = record.keys.iter().filter(|key| !used_keys.contains(&key.id));
+        let spare_keys = spare_keys.map(|key| SpareKey {
+            public_key: key.public_key.clone(),
+            list_name: list_name_of,
+        });
+        Ok(MountIssuers {
             issuers: issuers.collect(),
-            unchanged: authority.unchanged,
-        }))
+            spare_keys: spare_keys.collect(),
+            unchanged: lookup.unchanged,
+        })
     }
     .boxed()
 }

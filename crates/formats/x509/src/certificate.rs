@@ -66,7 +66,11 @@ impl Certificate {
     pub fn is_signed_by(&self, issuer: &Self) -> bool {
         self.issuer == issuer.subject
             && issuer.can_sign_certificates()
-            && self.verify(&issuer.public_key, Sha1Policy::Reject)
+            && self.is_signed_with(&issuer.public_key)
+    }
+
+    pub fn is_signed_with(&self, key: &SubjectKey) -> bool {
+        self.verify(key, Sha1Policy::Reject)
     }
 
     pub fn is_self_signed(&self) -> bool {

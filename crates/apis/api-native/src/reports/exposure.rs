@@ -16,6 +16,7 @@ pub(crate) async fn run(uri: Uri, call: Call) -> Result<ApiResponse, NativeError
     let (request, permit) = super::begin(&call, "exposure").await?;
     let (app, caller) = (call.app.clone(), call.caller.clone());
     let chains = ChainCheck::new(&app).await?.for_verifiers();
+    let chains = chains.with_ssh_issuers(&app).await?;
     let options = ExposureOptions {
         access: Some(Box::new(CallerAccess(call))),
         chains: Some(chains),

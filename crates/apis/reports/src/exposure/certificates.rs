@@ -41,6 +41,8 @@ pub(super) fn assess(
         .map(|chains| chains.ca(store, &certificate.list))
         .transpose()?
         .flatten();
+    let is_ca_revoked = ca_revocation.is_some()
+        || chains.is_some_and(|chains| chains.is_ssh_issuer_revoked(store, &certificate.issuer));
     let (is_valid, explanation) = match mount {
         _ if snapshot
             .revocation(&certificate.list, &certificate.serial)?
@@ -48,7 +50,7 @@ pub(super) fn assess(
         {
             (Some(false), "revoked".to_owned())
         }
-        _ if ca_revocation.is_some() => (Some(false), "its CA is revoked".to_owned()),
+        _ if is_ca_revoked => (Some(false), "its CA is revoked".to_owned()),
         None => (
             None,
             "its mount is removed: restore that to revoke it, or stop trusting its CA".to_owned(),

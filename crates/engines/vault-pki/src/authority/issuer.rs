@@ -4,7 +4,9 @@ use super::{Authority, CaKey, UrlSettings};
 use crate::{errors::key_error, scope::Scope};
 use conclave_key_algorithms::HashAlgorithm;
 use conclave_vault::errors::{VaultError, invalid};
-use conclave_x509::{Certificate, CertificateFields, IssuerUrls, SignatureAlgorithm, format_time};
+use conclave_x509::{
+    Certificate, CertificateFields, IssuerUrls, Name, SignatureAlgorithm, SubjectKey, format_time,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, ops::Deref};
 
@@ -253,7 +255,11 @@ impl NotAfterBehavior {
 /// The stored name of a CA's revocation list. Verifiers identify a CA by its subject and key, so reissued, cross-signed and
 /// re-imported certificates of it share one list.
 pub(crate) fn list_name(certificate: &CertificateFields) -> String {
-    let identity = [certificate.subject.as_der(), certificate.public_key.as_der()].concat();
+    list_name_of(&certificate.subject, &certificate.public_key)
+}
+
+pub(crate) fn list_name_of(subject: &Name, key: &SubjectKey) -> String {
+    let identity = [subject.as_der(), key.as_der()].concat();
     hex::encode(&HashAlgorithm::Sha256.digest(&identity)[..16])
 }
 

@@ -18,7 +18,7 @@ pub(crate) mod private_keys;
 mod urls;
 
 pub(crate) use edit::{Edit, change};
-pub(crate) use issuer::{Issuer, IssuerRecord, NotAfterBehavior, Usage, list_name};
+pub(crate) use issuer::{Issuer, IssuerRecord, NotAfterBehavior, Usage, list_name, list_name_of};
 pub(crate) use urls::{ClusterUrls, UrlSettings, is_url};
 
 use crate::scope::Scope;
@@ -39,7 +39,7 @@ use zeroize::Zeroizing;
 
 /// The reference to a mount's default issuer or key.
 pub(crate) const DEFAULT_REFERENCE: &str = "default";
-const RECORD_NAME: &str = "authority";
+pub(crate) const RECORD_NAME: &str = "authority";
 
 /// A mount's [`AuthorityRecord`] as of one revision.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! A revocation in any mount reaches logins, client certificates, issuing and the inventory.
 
 use super::{Fixture, assert_contains};
-use crate::engines::pki::{assert_rejected, call, call_at, mount, read, text, token_with};
+use crate::engines::pki::{assert_rejected, call, call_at, der, mount, read, text, token_with};
 use conclave_testkit::{
     Identity,
     setec::{Setec, TestResponse, send},
@@ -70,7 +70,12 @@ async fn a_revocation_takes_effect_everywhere_but_only_from_the_mount_with_the_k
     let login = log_in(&a).await.expect(200).json();
 
     fixture.issue(None, "team.example.com --output team --namespace team");
-    let result = fixture.json("pki revoke team.pem --yes");
+    fs::write(
+        fixture.home.path().join("team.der"),
+        der(&fixture.read_file("team.pem")),
+    )
+    .expect("a file");
+    let result = fixture.json("pki revoke team.der --yes");
     assert_eq!(
         (&result["mounts"], &result["was_revoked"]),
         (&json!(["team/pki/"]), &json!(false))
@@ -144,6 +149,15 @@ async fn a_client_certificate_is_rejected_once_the_mount_has_the_key(fixture: &F
         send(client.bare_request(Method::GET, "/conclave/v1/whoami"))
             .await
             .expect(status);
+    }
+    let issuers = root.get("clients/issuers?list=true").await.expect(200).json();
+    let issuer = format!("clients/issuer/{}", text(&issuers["data"]["keys"][0]));
+    for path in [issuer.as_str(), "sys/mounts/clients"] {
+        let response = root.delete(path).await;
+        assert!(matches!(response.status, 200 | 204), "{}", response.text());
+        send(client.bare_request(Method::GET, "/conclave/v1/whoami"))
+            .await
+            .expect(403);
     }
 }
 
