@@ -9,10 +9,13 @@ use conclave_cli_admin::engine::EngineKind;
 use conclave_cli_connection::{location::shell_word, vault::VaultSession};
 use conclave_cli_io::{CliError, output::Format, units};
 use conclave_cli_tasks::report::{print_result, run_task};
+use conclave_client::ClientError;
 use conclave_proto::tasks::{
     TaskReport,
     pki::{AcmeAccess, CaKeyType, PkiRequest, PkiResult, RenewIssuerRequest},
 };
+use conclave_x509::{Certificate, changed_restrictions};
+use serde_json::{Value, json};
 use std::convert::Infallible;
 
 /// Set up a root CA, an intermediate CA, their URLs and a role
@@ -183,11 +186,38 @@ impl RenewIssuer {
             dry_run: intermediate.dry_run,
         };
         VaultSession::run(&intermediate.mount.scope, format, async |session| {
-            let report: TaskReport = run_task(session, "pki/renew", &request).await?;
+            let report = renew(&intermediate.mount.select(Engine::Pki).open(session), &request).await?;
             print_result(&report, &report, format, Vec::new())
         })
         .await
     }
+}
+
+/// A node of release 0.4 would drop a CA's restrictions. The request for such a CA has a field that this node rejects.
+async fn renew(mount: &Mount<'_>, request: &RenewIssuerRequest) -> Result<TaskReport, CliError> {
+    let send = async |fields: &Value| run_task::<TaskReport>(mount.session, "pki/renew", fields).await;
+    // The task explains a missing issuer.
+    let issuer: Option<Value> = mount
+        .session
+        .read(&mount.route("issuer/default/json"))
+        .await
+        .unwrap_or_default();
+    let certificate = issuer.and_then(|issuer| Certificate::from_pem(issuer["certificate"].as_str()?).ok());
+    let (mut plain, mut guarded) = (json!(request), json!(request));
+    if certificate.is_some_and(|certificate| changed_restrictions(&[certificate], &[]).is_empty()) {
+        return send(&plain).await;
+    }
+    guarded["allow_changed_restrictions"] = request.allow_changed_restrictions.into();
+    let result = send(&guarded).await;
+    (plain["dry_run"], guarded["dry_run"]) = (true.into(), true.into());
+    if matches!(result, Err(CliError::Client(ClientError::Invalid(_)))) && send(&guarded).await.is_err() {
+        send(&plain).await?;
+        return Err(CliError::Invalid(
+            "nothing was changed. This node's release would drop the CA's restrictions; upgrade it first"
+                .to_owned(),
+        ));
+    }
+    result
 }
 
 /// Trims one item of an option whose values can be separated by commas.

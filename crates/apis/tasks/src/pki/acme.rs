@@ -69,7 +69,7 @@ fn required_fields(stored: &Value, role: &str, policy: &str) -> Value {
         } else if fields["eab_policy"] != policy && !members.iter().any(|member| member == role) {
             members.push(role.to_owned());
         }
-        if members != strings(&stored[list]) {
+        if !members.is_empty() || stored.get(list).is_some() {
             fields[list] = members.into();
         }
     }

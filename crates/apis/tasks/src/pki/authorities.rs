@@ -110,9 +110,8 @@ impl Authority {
         u64::try_from(self.chain[0].not_after - Timestamp::now().as_second()).unwrap_or(0)
     }
 
-    /// The other's mount has verified its chain.
     pub(super) fn has_signed(&self, other: &Self) -> bool {
-        other.chain.get(1) == self.chain.first()
+        other.chain[0] != self.chain[0] && other.chain[0].is_signed_by(&self.chain[0])
     }
 
     pub(super) fn require_key(&self, mount: &Mount) -> Result<(), TaskError> {

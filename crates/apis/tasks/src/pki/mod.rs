@@ -268,6 +268,10 @@ async fn plan_role(
     let existing = plan.read(mount, &route).await?;
     if let Some(role) = &existing {
         let limit_s = request.max_ttl_s.or(role["max_ttl"].as_u64()).unwrap_or(0);
+        // Only `update` adds it to a role of an earlier setup, so that a plain repetition stays free of conflicts.
+        if request.update && settings.has_version_15 && role["key_type"] == defaults["key_type"] {
+            required["enforce_rfc5280"] = true.into();
+        }
         if limit_s == 0 && request.ttl_s > Some(mount.max_ttl_s) {
             required["max_ttl"] = request.ttl_s.into();
         }

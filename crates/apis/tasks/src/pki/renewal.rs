@@ -135,6 +135,12 @@ pub fn install(api: Api, request: InstallIssuerRequest) -> BoxFuture<'static, Re
             plan.keep("intermediate CA", issuer.path(&mount));
             return Ok(plan.apply().await?.0);
         }
+        if old_chain.first().is_some_and(|old| chain[0].not_before < old.not_before) {
+            return Err(TaskError::conflict(format!(
+                "nothing was changed. The certificate must be newer than the default issuer of {}/",
+                mount.path
+            )));
+        }
         let mut changes = changed_restrictions(old_chain, &chain);
         if path_length(&chain) > path_length(old_chain) {
             changes.push(format!("the path length of {}", path_length(old_chain)));
@@ -232,7 +238,8 @@ fn verified_chain(pem: &str, known: &[Certificate]) -> Result<Vec<Certificate>, 
         match given
             .iter()
             .chain(known)
-            .find(|parent| !chain.contains(*parent) && ca.is_signed_by(parent))
+            .filter(|parent| !chain.contains(*parent) && ca.is_signed_by(parent))
+            .max_by_key(|parent| parent.not_after)
         {
             Some(parent) => ca = parent,
             None => {

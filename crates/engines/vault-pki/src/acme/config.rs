@@ -1,7 +1,7 @@
 //! `config/acme`: whether a mount serves ACME, for which roles and issuers, and how it validates.
 
 use crate::{
-    authority::{Authority, moves},
+    authority::{Authority, DEFAULT_REFERENCE, Issuer, moves},
     roles::{self, FoundRole},
     scope::Scope,
 };
@@ -232,6 +232,10 @@ impl AcmeConfig {
 
     /// This configuration with a request's fields, which are checked for their form.
     fn updated(mut self, fields: &Fields) -> Result<Self, VaultError> {
+        // Setting the policy is how Vault's users close a mount, so exemptions stay only if the request repeats them.
+        if fields.has("eab_policy") {
+            self.exempt_roles.clear();
+        }
         SETTINGS.update(&mut self, fields)?;
         for (name, list) in [
             ("allowed_roles", &self.allowed_roles),
@@ -320,6 +324,16 @@ impl AcmeConfig {
                 .to_owned()
         })
     }
+}
+
+/// Whether ACME is enabled and may not use this issuer once it is the default.
+pub(crate) async fn excludes_issuer(call: &Call, issuer: &Issuer) -> Result<bool, OperationError> {
+    let config = AcmeConfig::local(call).await?;
+    let follows_default = config
+        .allowed_issuers
+        .iter()
+        .any(|reference| reference == DEFAULT_REFERENCE);
+    Ok(config.is_enabled && !follows_default && !config.allows_issuer(&issuer.authority, &issuer.id))
 }
 
 /// A wrong `path` sends clients where nothing can tell them why they fail.
@@ -415,12 +429,6 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     records::change(&call, RECORD_NAME, update).await?;
     let mut warnings = fields.warnings(&SETTINGS.fields());
     warnings.extend(config.warnings(&call, &authority));
-    if fields.has("eab_policy") && !fields.has("eab_exempt_roles") && !config.exempt_roles.is_empty() {
-        warnings.push(format!(
-            "these roles still need no binding (eab_exempt_roles): {}",
-            config.exempt_roles.join(", ")
-        ));
-    }
     Ok(envelope::ok_with_warnings(
         &call.caller,
         &SETTINGS.render(&config),

@@ -24,6 +24,8 @@ mod request;
 mod response;
 mod stored;
 
+pub(crate) use config::excludes_issuer;
+
 use conclave_acme::{Problem, REQUEST_LIMIT_BYTES};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::{Info, Put};

@@ -12,7 +12,7 @@ use conclave_vault::{
 };
 use conclave_x509::{Certificate, OcspQuery};
 use futures::{FutureExt, future::BoxFuture};
-use std::{cmp::Reverse, sync::Arc};
+use std::sync::Arc;
 
 pub(crate) const FORWARDING: Forwarding = Forwarding {
     may_apply,
@@ -95,16 +95,21 @@ pub(crate) async fn url_has_route(
     let Some(path) = path.and_then(|path| percent_decode_path(path).ok()) else {
         return Ok(None);
     };
-    let (candidates, list) = (candidates(app, &path).await?, list_name(ca));
+    let list = list_name(ca);
     let is_ca = |issuer: &Issuer| issuer.list_name() == list;
-    let Some(first) = candidates.first() else {
-        return Ok(Some(false));
-    };
-    Ok(Some(match first.resource {
-        Resource::OfIssuer(reference) => first.authority.find_issuer(reference).as_ref().is_some_and(is_ca),
-        Resource::Acme => has_signer(&first.authority, is_ca),
-        Resource::Ocsp => candidates.iter().any(|other| has_signer(&other.authority, is_ca)),
-    }))
+    let is_match =
+        |other: &Candidate<'_>| other.resource != Resource::Ocsp || has_signer(&other.authority, is_ca);
+    let server = find(app, &[&*path], &is_match).await?;
+    Ok(Some(server.is_some_and(|server| {
+        match server.resource {
+            Resource::OfIssuer(reference) => server
+                .authority
+                .find_issuer(reference)
+                .as_ref()
+                .is_some_and(is_ca),
+            Resource::Acme | Resource::Ocsp => has_signer(&server.authority, is_ca),
+        }
+    })))
 }
 
 /// Passes an OCSP request for another CA to that CA's mount, if both mounts have had the same path.
@@ -117,14 +122,11 @@ pub(crate) async fn select_responder(call: &mut PublicCall, query: &OcspQuery) -
     let urls: Vec<String> = paths(&mount)
         .map(|path| mount.namespace.path_of(path) + "ocsp")
         .collect();
-    for url in &urls {
-        let candidates = candidates(&call.app, url).await?;
-        if let Some(other) = candidates.into_iter().find(|other| responds(&other.authority)) {
-            call.address.path = format!("{}ocsp", other.mount.path).into();
-            call.address.namespace = other.mount.namespace.clone();
-            call.address.mounted = other.mount;
-            break;
-        }
+    let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
+    if let Some(other) = find(&call.app, &urls, &|other| responds(&other.authority)).await? {
+        call.address.path = format!("{}ocsp", other.mount.path).into();
+        call.address.namespace = other.mount.namespace.clone();
+        call.address.mounted = other.mount;
     }
     Ok(())
 }
@@ -147,47 +149,65 @@ fn destination<'a>(
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
     async move {
         let path = target.namespace.path_of(&target.path);
-        // Most requests end here, without a search through all mounts.
-        if let (Some(mount), Some(rest)) = (&target.mounted, target.rest())
-            && candidate(app, mount, rest).await?.is_some()
-        {
-            return Ok(None);
-        }
-        let first = candidates(app, &path).await?.into_iter().next();
-        Ok(first.map(|first| first.mount.namespace.path_of(&first.mount.path) + first.rest))
+        let server = find(app, &[path.as_str()], &|_| true).await?;
+        let new_path = server.map(|server| server.mount.namespace.path_of(&server.mount.path) + server.rest);
+        Ok(new_path.filter(|new_path| *new_path != path))
     }
     .boxed()
 }
 
-/// The mounts that can serve a path from the root namespace: the one that is there, and then those that were, newest first.
-async fn candidates<'a>(app: &AppState, path: &'a str) -> Result<Vec<Candidate<'a>>, OperationError> {
-    let resolution = app
-        .mounts
-        .find_local("", path, PreconditionGranularity::Namespaces, app.deadline());
-    let (Some(mut resolution), mut candidates) = (resolution.await?, Vec::new()) else {
-        return Ok(Vec::new());
+/// The matching mount at the first of some paths from the root namespace, or otherwise the newest that has had any of them.
+async fn find<'a>(
+    app: &AppState,
+    full_paths: &[&'a str],
+    is_match: &(dyn Fn(&Candidate<'_>) -> bool + Sync),
+) -> Result<Option<Candidate<'a>>, OperationError> {
+    let resolution = app.mounts.find_local(
+        "",
+        full_paths[0],
+        PreconditionGranularity::Namespaces,
+        app.deadline(),
+    );
+    let Some(mut resolution) = resolution.await? else {
+        return Ok(None);
     };
+    // Most requests end here, without a search through all mounts.
+    if let Some(mount) = &resolution.mounted
+        && let Some(rest) = resolution.path.get(mount.path.len()..)
+        && let Some(present) = candidate(app, mount, rest).await?
+        && is_match(&present)
+    {
+        return Ok(Some(present));
+    }
     // A namespace can have taken a former path of its parent's mount.
     resolution.above.push(resolution.namespace);
+    let mut candidates = Vec::new();
     for namespace in &resolution.above {
-        let relative_path = path
-            .strip_prefix(namespace.path_of("").as_str())
-            .unwrap_or_default();
         for mount in app.mounts.all(namespace, app.deadline()).await? {
-            let rest = paths(&mount)
-                .filter_map(|prefix| relative_path.strip_prefix(prefix.as_str()))
-                .find(|rest| Resource::parse(rest).is_some());
-            candidates.extend(candidate(app, &mount, rest.unwrap_or_default()).await?);
+            if let Some(rest) = former_rest(&mount, full_paths) {
+                candidates.extend(candidate(app, &mount, rest).await?);
+            }
         }
     }
-    candidates.sort_by_key(|Candidate { mount, authority, .. }| {
-        let created_ms = authority.issuer_records().first().map(|issuer| issuer.created_ms);
-        Reverse((
-            path.starts_with(&mount.namespace.path_of(&mount.path)),
-            created_ms,
-        ))
-    });
-    Ok(candidates)
+    let matches = candidates.into_iter().filter(|other| is_match(other));
+    Ok(matches.max_by_key(|other| {
+        other
+            .authority
+            .issuer_records()
+            .first()
+            .map(|issuer| issuer.created_ms)
+    }))
+}
+
+/// What follows a former path of the mount in one of `full_paths`.
+fn former_rest<'a>(mount: &LocatedMount, full_paths: &[&'a str]) -> Option<&'a str> {
+    paths(mount).skip(1).find_map(|former_path| {
+        let prefix = mount.namespace.path_of(former_path);
+        let mut rests = full_paths
+            .iter()
+            .filter_map(|path| path.strip_prefix(prefix.as_str()));
+        rests.find(|rest| Resource::parse(rest).is_some())
+    })
 }
 
 async fn candidate<'a>(

@@ -2,7 +2,7 @@
 
 use super::{
     audited_read,
-    renewal::{RENEWS_SETTINGS, inherit_settings},
+    renewal::{RENEWS_SETTINGS, inherit_settings, reference_warnings},
 };
 use crate::{
     authority::{AuthorityRecord, ClusterUrls, DEFAULT_REFERENCE, Edit, UrlSettings, change, is_url},
@@ -192,7 +192,9 @@ async fn write_issuers(call: Call, body: Body) -> Result<ApiResponse, VaultError
         let warning = inherit_settings(edit, &reference, &fields)?;
         set_default_issuer(edit, &reference).map(|warnings| warnings.into_iter().chain(warning).collect())
     };
-    write(&call, fields.warnings(&ISSUERS_FIELDS), &update).await
+    let mut warnings = reference_warnings(&call, &reference, &fields).await?;
+    warnings.extend(fields.warnings(&ISSUERS_FIELDS));
+    write(&call, warnings, &update).await
 }
 
 async fn replace_root(call: Call, body: Body) -> Result<ApiResponse, VaultError> {

@@ -1,10 +1,14 @@
 //! The field `renews`, with which a new issuer takes over the restrictions and settings of the one that it replaces.
 
+use super::issuers::count_roles;
 use crate::{
-    authority::{AuthorityRecord, Edit, IssuerRecord, NotAfterBehavior, Usage},
+    acme::excludes_issuer,
+    authority::{Authority, AuthorityRecord, Edit, IssuerRecord, NotAfterBehavior, Usage},
     fields::text,
+    scope::Scope,
 };
 use conclave_vault::{
+    call::Call,
     errors::{VaultError, invalid},
     fields::{Field, Fields, Kind, field},
 };
@@ -52,6 +56,32 @@ pub(super) fn request_content(
     Ok((old.subject.with_common_name(&common_name), extensions))
 }
 
+/// Names the settings that keep selecting the issuer that a request renews.
+pub(super) async fn reference_warnings(
+    call: &Call,
+    reference: &str,
+    fields: &Fields,
+) -> Result<Vec<String>, VaultError> {
+    let (authority, mut warnings) = (Authority::current(Scope::of(call)).await?, Vec::new());
+    let Some(old) = predecessor(&authority, fields)? else {
+        return Ok(warnings);
+    };
+    let count = count_roles(call, vec![old.id.clone(), old.name.clone()]).await?;
+    if count > 0 {
+        warnings.push(format!(
+            "Roles that keep using issuer {}, because of their issuer_ref: {count}.",
+            old.label()
+        ));
+    }
+    if excludes_issuer(call, &authority.issuer(reference)?).await? {
+        warnings.push(
+            "ACME rejects the new issuer until allowed_issuers in config/acme has it, or `default`."
+                .to_owned(),
+        );
+    }
+    Ok(warnings)
+}
+
 /// Gives an issuer the settings of the one that the request renews, if any. Returns a warning.
 pub(super) fn inherit_settings(
     edit: &mut Edit,
@@ -70,8 +100,9 @@ pub(super) fn inherit_settings(
         )));
     }
     // An issuer without `issuing-certificates` was retired or revoked, which its successor is not.
-    new.usages
-        .retain(|usage| *usage == Usage::Issuing || old.has_usage(*usage));
+    if old.has_usage(Usage::Issuing) {
+        new.usages.retain(|usage| old.has_usage(*usage));
+    }
     if new.not_after_behavior == NotAfterBehavior::Err {
         new.not_after_behavior = old.not_after_behavior;
     }

@@ -191,6 +191,13 @@ async fn the_setup_of_one_role_leaves_the_clients_of_another_alone() {
         set_up("web", &format!("{second} --update"));
         assert_access("acme", "web.test", second).await;
         assert_access("roles/lab/acme", "lab.test", first).await;
+        call_at(
+            &server.root,
+            &format!("{mount}/config/acme"),
+            json!({"eab_policy": "always-required"}),
+        )
+        .await;
+        assert_access("acme", "web.test", "bound").await;
     }
     for settings in [
         json!({"eab_exempt_roles": "*"}),

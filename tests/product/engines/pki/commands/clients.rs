@@ -45,6 +45,9 @@ async fn pkilint_passes_what_the_setup_issues() {
     patch(root, "roles/default", json!({"enforce_rfc5280": false})).await;
     certificates
         .push(call(root, "issue/default", json!({"common_name": "example.com"})).await["certificate"].take());
+    fixture.run("pki setup --domain example.com");
+    fixture.run("pki setup --domain example.com --update");
+    assert_eq!(read(root, "roles/default").await["enforce_rfc5280"], true);
 
     let mut command = Command::new(python);
     command.args(["-c", LINT]);

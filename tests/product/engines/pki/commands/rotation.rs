@@ -25,7 +25,8 @@ async fn renewals_keep_every_restriction_through_two_root_rotations() {
     fixture.issue(None, "team.example.com");
 
     fixture.run("mount move pki-root top --yes");
-    fixture.run("pki renew-issuer");
+    call(root, "roles/pinned", json!({"issuer_ref": first})).await;
+    assert_contains(&fixture.run("pki renew-issuer"), "Roles that keep using");
     let renew = "pki renew-issuer --root-mount top --intermediate-name G2";
     for (name, excluded) in [("Root 2", "secret.team.example.com"), ("Root 3", "")] {
         let body =
