@@ -8,6 +8,7 @@ use conclave_files::text;
 use conclave_x509::{
     Certificate, PemBundle, PrivateKeyFormat, SubjectKey, parse_private_key, private_key_pem, to_pem,
 };
+use jiff::Timestamp;
 use p12_keystore::{Pkcs12Archive, error::Error as Pkcs12Error};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use std::{
@@ -58,6 +59,11 @@ impl CaFiles {
         Self::from_bundle(reader.bundle).map_err(|error| CliError::Invalid(error.to_string()))
     }
 
+    /// The CA's certificate, and then the other CAs.
+    pub(crate) fn chain(&self) -> impl Iterator<Item = &Certificate> {
+        [&self.certificate].into_iter().chain(&self.parents)
+    }
+
     fn from_bundle(
         PemBundle {
             mut certificates,
@@ -80,7 +86,8 @@ impl CaFiles {
         let certificate = own
             .ok_or("the files have no CA certificate for the private key")?
             .clone();
-        certificates.retain(|other| *other != certificate);
+        let now = Timestamp::now().as_second();
+        certificates.retain(|other| *other != certificate && (other.is_ca() || other.not_after >= now));
         let (issued, parents): (Vec<_>, Vec<_>) = certificates
             .into_iter()
             .partition(|other| !is_own(other) && other.is_signed_by(&certificate));

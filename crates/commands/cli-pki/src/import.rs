@@ -16,7 +16,7 @@ use conclave_cli_io::{
 use conclave_x509::{Certificate, Crl, format_time};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, path::PathBuf, slice};
+use std::{collections::BTreeMap, path::PathBuf};
 use zeroize::Zeroizing;
 
 /// Within the limits of `certs/import`.
@@ -81,7 +81,7 @@ pub async fn enable_mount(mount: &Mount<'_>) -> Result<bool, CliError> {
 impl Import {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
         let ca = CaFiles::read(&self.files, self.password_file.as_deref())?;
-        let crls = self.read_crls(&ca.certificate, format)?;
+        let crls = self.read_crls(&ca, format)?;
         let work = async |mount: &Mount<'_>| {
             enable_mount(mount).await?;
             self.check_mount(mount, &ca.certificate).await?;
@@ -106,21 +106,41 @@ impl Import {
         self.mount.select(Engine::Pki).run(format, work).await
     }
 
-    /// The CA's CRLs in the file of `--crl`.
-    fn read_crls(&self, ca: &Certificate, format: Format) -> Result<Vec<Vec<u8>>, CliError> {
+    /// The CRLs of the CA and its parents in the file of `--crl`.
+    fn read_crls(&self, ca: &CaFiles, format: Format) -> Result<Vec<Vec<u8>>, CliError> {
         let Some(path) = &self.crl else {
             return Ok(Vec::new());
         };
-        let (file, mut lists) = (path.display(), Vec::new());
+        let (file, mut lists, mut has_own) = (path.display(), Vec::new(), false);
         for der in read_lists(Engine::Pki, path)? {
             let crl = Crl::from_der(&der).map_err(|error| CliError::Invalid(format!("{file}: {error}")))?;
-            if !crl.is_signed_by(ca) {
+            let Some(signer) = ca.chain().find(|signer| crl.is_signed_by(signer)) else {
+                format.warn(&format!(
+                    "{file}: the CRL of {} is skipped, because no CA in the files signed it",
+                    crl.issuer
+                ));
                 continue;
-            }
-            if crl.delta_base.is_some() {
+            };
+            has_own |= *signer == ca.certificate;
+            if crl.delta_base.is_some() || crl.is_indirect {
                 return Err(CliError::Invalid(format!(
-                    "{file} has a delta CRL; have the CA publish a complete one"
+                    "{file} has a delta or indirect CRL; have the CA publish a complete one"
                 )));
+            }
+            for child in ca
+                .chain()
+                .filter(|child| *child != signer && child.is_signed_by(signer))
+            {
+                if crl
+                    .entries
+                    .iter()
+                    .any(|entry| entry.serial_number == child.serial_number)
+                {
+                    format.warn(&format!(
+                        "{} is revoked, so verifiers reject chains with it",
+                        child.subject
+                    ));
+                }
             }
             if let Some(time) = crl
                 .next_update
@@ -133,12 +153,12 @@ impl Import {
             }
             lists.push(der);
         }
-        match lists.is_empty() {
-            true => Err(CliError::Invalid(format!(
-                "{file} has no CRL that {} signed with a better hash than SHA-1",
-                ca.subject
+        let subject = &ca.certificate.subject;
+        match has_own {
+            true => Ok(lists),
+            false => Err(CliError::Invalid(format!(
+                "{file} has no CRL that {subject} signed with a better hash than SHA-1"
             ))),
-            false => Ok(lists),
         }
     }
 
@@ -167,7 +187,7 @@ impl Import {
     }
 
     async fn send(&self, mount: &Mount<'_>, ca: &CaFiles, crls: &[Vec<u8>]) -> Result<Value, CliError> {
-        let (session, own_pem) = (mount.session, joined_pem(slice::from_ref(&ca.certificate)));
+        let (session, own_pem) = (mount.session, ca.certificate.to_pem());
         let data = write_quietly(mount, "issuers/import/cert", json!({"pem_bundle": own_pem})).await?;
         let id = data["mapping"]
             .as_object()
@@ -179,12 +199,13 @@ impl Import {
         );
         session.send_quietly(rename.idempotent()).await?;
         let (mut revocations, mut certificates) = (0, 0);
+        let chain_pem: String = ca
+            .chain()
+            .map(|certificate| certificate.to_pem() + "\n")
+            .collect();
+        write_quietly(mount, "issuers/import/cert", json!({"pem_bundle": chain_pem})).await?;
         for crl in crls {
-            revocations = send_list(mount, Engine::Pki, crl)
-                .await?
-                .import
-                .entries
-                .max(revocations);
+            revocations += send_list(mount, Engine::Pki, crl).await?.import.entries;
         }
         if self.nothing_revoked {
             write_quietly(mount, "crl/confirm", json!({"issuer_ref": id, "only": "import"})).await?;
@@ -202,14 +223,7 @@ impl Import {
             }
             certificates += data["imported"].as_u64().unwrap_or(0) + data["existing"].as_u64().unwrap_or(0);
         }
-        let bundle = Zeroizing::new(
-            [
-                own_pem.as_str(),
-                joined_pem(&ca.parents).as_str(),
-                ca.key_pem.as_str(),
-            ]
-            .concat(),
-        );
+        let bundle = Zeroizing::new([chain_pem.as_str(), ca.key_pem.as_str()].concat());
         let fields = BTreeMap::from([("pem_bundle", bundle.as_str())]);
         session
             .send(VaultRequest::write(&mount.route("issuers/import/bundle"), &fields).long_running())
@@ -237,17 +251,9 @@ async fn write_quietly(mount: &Mount<'_>, route: &str, fields: Value) -> Result<
     mount.session.send_quietly(request).await?.data()
 }
 
-fn joined_pem(certificates: &[Certificate]) -> String {
-    certificates
-        .iter()
-        .map(|certificate| certificate.to_pem() + "\n")
-        .collect()
-}
-
 /// Names what the files lack. The node names what their certificates do not allow.
 fn warn_about_gaps(ca: &CaFiles, format: Format) {
-    let chain = || ca.parents.iter().chain([&ca.certificate]);
-    for certificate in chain() {
+    for certificate in ca.chain() {
         let (subject, issuer) = (&certificate.subject, &certificate.issuer);
         if certificate.not_after < Timestamp::now().as_second() {
             format.warn(&format!(
@@ -255,7 +261,7 @@ fn warn_about_gaps(ca: &CaFiles, format: Format) {
                 format_time(certificate.not_after)
             ));
         }
-        if !certificate.is_self_signed() && !chain().any(|parent| certificate.is_signed_by(parent)) {
+        if !certificate.is_self_signed() && !ca.chain().any(|parent| certificate.is_signed_by(parent)) {
             format.warn(&format!(
                 "the chain ends at {subject}, because the files lack {issuer} or that signed with SHA-1; unless the mount has \
                  that CA, its constraints and expiry are not checked"

@@ -21,6 +21,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::{
     cmp::Reverse,
+    collections::HashSet,
     path::{Path, PathBuf},
 };
 
@@ -81,6 +82,7 @@ impl Settle {
         }
         // An import can start the publication, so an older copy must not come first.
         lists.sort_by_key(|list| Reverse(list.number));
+        lists.dedup_by(|list, previous| list.bytes == previous.bytes);
         let scope = match self.scope.is_explicit() {
             true => self.scope.clone(),
             false => NamespaceArgs::root(self.scope.connection.clone()),
@@ -97,7 +99,8 @@ impl Settle {
         lists: &mut [SavedList<'_>],
         format: Format,
     ) -> Result<(), CliError> {
-        let (mut outcomes, mut problems) = (find_mounts(session).await?, Vec::new());
+        let mut problems = Vec::new();
+        let mut outcomes = find_mounts(session, &mut problems).await?;
         for outcome in &mut outcomes {
             // One mount's failure must not keep the lists of the others withheld.
             if let Err(error) = outcome.import(session, lists).await {
@@ -128,7 +131,7 @@ impl Settle {
             }
         } else if !waiting.is_empty() {
             problems.push(format!(
-                "lists are still withheld in {names}; give the last published ones, or only --confirm-rest"
+                "lists are still withheld in {names}; give their last published ones, or run it again with --confirm-rest and without files"
             ));
         }
         format.print(&json!({"mounts": outcomes}), || {
@@ -143,15 +146,24 @@ impl Settle {
 }
 
 /// The PKI and SSH mounts of the session's namespace and its descendants.
-async fn find_mounts(session: &VaultSession) -> Result<Vec<Outcome>, CliError> {
+async fn find_mounts(session: &VaultSession, problems: &mut Vec<String>) -> Result<Vec<Outcome>, CliError> {
     let (mut namespaces, mut outcomes) = (vec![String::new()], Vec::new());
     while let Some(namespace) = namespaces.pop() {
-        let children = session.list(&format!("{namespace}sys/namespaces")).await?;
-        namespaces.extend(children.iter().map(|child| format!("{namespace}{child}")));
-        let mounts: MountTable = session
-            .send(VaultRequest::read(&format!("{namespace}sys/mounts")))
-            .await?
-            .data()?;
+        let read = async {
+            let children = session.list(&format!("{namespace}sys/namespaces")).await?;
+            namespaces.extend(children.iter().map(|child| format!("{namespace}{child}")));
+            session
+                .send(VaultRequest::read(&format!("{namespace}sys/mounts")))
+                .await?
+                .data::<MountTable>()
+        };
+        let mounts = match read.await {
+            Err(error) if error.is_denied() && !namespace.is_empty() => {
+                problems.push(format!("{namespace}: {error}"));
+                continue;
+            }
+            result => result?,
+        };
         for (path, entry) in mounts {
             let kinds = match EngineKind::parse(&entry.kind) {
                 Some(kind @ EngineKind::Pki) => (Engine::Pki, kind),
@@ -229,10 +241,9 @@ impl<'a> SavedList<'a> {
             .crl
             .as_ref()
             .map_or_else(|| "KRL".to_owned(), |crl| format!("CRL of {}", crl.issuer));
-        let reason = self
-            .rejection
-            .as_deref()
-            .unwrap_or("its issuer may be newer than the backup");
+        let reason = self.rejection.as_deref().unwrap_or(
+            "if its issuer is newer than the backup, its key is lost; revoke that issuer at its parent",
+        );
         format!("{}: no mount accepted the {list}: {reason}", self.path.display())
     }
 }
@@ -256,19 +267,21 @@ impl Outcome {
             true => signers(&self.open(session)).await?,
             false => Vec::new(),
         };
-        for list in lists {
-            let may_be_own = match &list.crl {
-                Some(crl) => certificates.iter().any(|signer| crl.is_signed_by(signer)),
+        let mut unsettled = Vec::new();
+        for (index, list) in lists.iter_mut().enumerate() {
+            let signer = match &list.crl {
+                Some(crl) => certificates.iter().position(|signer| crl.is_signed_by(signer)),
                 // A mount rejects another's KRL.
-                None => engine == Engine::Ssh && !list.is_imported,
+                None => (engine == Engine::Ssh && !list.is_imported).then_some(0),
             };
-            if !may_be_own {
+            if signer.is_none() {
                 continue;
             }
             let result = send_list(&self.open(session), engine, &list.bytes).await;
             match result {
                 Ok(response) => {
                     list.is_imported = true;
+                    unsettled.extend(response.import.may_be_missing.then_some((index, signer)));
                     self.lists += 1;
                     self.added += response.import.added;
                 }
@@ -278,6 +291,13 @@ impl Outcome {
                     }
                     _ => return Err(error),
                 },
+            }
+        }
+        // Several restores are settled oldest first, so each list but an issuer's oldest gets a second turn.
+        let mut seen_signers = HashSet::new();
+        for (index, signer) in unsettled.into_iter().rev() {
+            if !seen_signers.insert(signer) {
+                send_list(&self.open(session), engine, &lists[index].bytes).await?;
             }
         }
         let issuers = withheld_issuers(&self.open(session)).await?;

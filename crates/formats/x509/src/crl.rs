@@ -15,6 +15,8 @@ use conclave_key_algorithms::KeyMaterial;
 const LIMIT_BYTES: usize = 256 << 20;
 /// The number that means version 2.
 const VERSION: u64 = 1;
+/// 2.5.29.28
+const ISSUING_DISTRIBUTION_POINT: &[u8] = &[0x55, 0x1d, 28];
 
 /// The entries of a new CRL, already encoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -153,6 +155,10 @@ pub struct Crl {
     pub this_update: i64,
     pub next_update: Option<i64>,
     pub authority_key_id: Option<Vec<u8>>,
+    /// Whether it covers only some kinds of certificates or reasons.
+    pub is_partial: bool,
+    /// Whether it can list the certificates of other CAs.
+    pub is_indirect: bool,
     pub entries: Vec<CrlEntry>,
     der: Vec<u8>,
 }
@@ -209,7 +215,16 @@ impl Crl {
         let delta_base = find(&extensions, oid::DELTA_CRL_INDICATOR)
             .map(parse_number)
             .transpose()?;
+        // The tags of the fields of RFC 5280, section 5.2.5. DER omits those that are false.
+        let scope = match find(&extensions, ISSUING_DISTRIBUTION_POINT) {
+            Some(value) => Reader::of_sequence(value)?.all(|fields| Ok(fields.any()?.raw[0]))?,
+            None => Vec::new(),
+        };
         Ok(Self {
+            is_partial: [1, 2, 3, 5]
+                .into_iter()
+                .any(|number| scope.contains(&der::primitive(number))),
+            is_indirect: scope.contains(&der::primitive(4)),
             issuer,
             number: number.map(|(_, low_bits)| low_bits),
             number_prefix: number.map_or(0, |(prefix, _)| prefix),

@@ -64,7 +64,12 @@ impl NamespaceCopy<'_> {
             for issuer in &source_issuers {
                 let label = self.engine_label(&mount, &issuer.route());
                 let outcome = self.copy_ssh_key(&mount, issuer, &label).await?;
-                self.finish_engine_object(Kind::CaKey, label, outcome);
+                if self.finish_engine_object(Kind::CaKey, label, outcome) == Status::Created {
+                    self.report.note(
+                        "The source has no SSH revocations. For each SSH mount, add your hosts' KRL with `conclave ssh revocation \
+                         import FILE --mount PATH`, or run `conclave ssh revocation confirm --mount PATH` if they have none.",
+                    );
+                }
             }
             let destination_issuers = destination_issuers(&mount).await?;
             let id_pair = |issuer: &Issuer| {

@@ -38,6 +38,7 @@ const CRL_BODY_BYTES_MAX: usize = 96 << 20;
 const CERTIFICATES_PER_REQUEST: usize = 200;
 /// The reason code of an entry that ends a certificate's suspension.
 const REMOVE_FROM_CRL: u8 = 8;
+const CERTIFICATE_HOLD: u8 = 6;
 
 const CRL: Field = field(
     "crl",
@@ -163,7 +164,19 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         .import_list(scope.caller, &spec, number, revocations)
         .await?;
     warnings.extend(import.warning.clone());
-    if number.is_none() || !history::is_own(&crl, &issuer) {
+    if crl
+        .entries
+        .iter()
+        .any(|entry| entry.reason == Some(CERTIFICATE_HOLD))
+    {
+        warnings.push("The CRL has suspended certificates, which are now revoked permanently.".to_owned());
+    }
+    if crl.is_partial {
+        warnings.push(
+            "The CRL covers only some certificates or reasons. Import the others, and then confirm."
+                .to_owned(),
+        );
+    } else if number.is_none() || !history::is_own(&crl, &issuer) {
         history::confirm(scope, slice::from_ref(&issuer), number_prefix).await?;
     }
     warnings.extend(history::import_warnings(scope, slice::from_ref(&issuer)).await?);
@@ -184,6 +197,11 @@ fn read_crl(authority: &Authority, text: &str) -> Result<(Issuer, Crl, Vec<Revoc
         .issuers()
         .find(|issuer| crl.is_signed_by(&issuer.certificate));
     let issuer = issuer.ok_or_else(|| reject("no issuer in this mount signed the CRL"))?;
+    if crl.is_indirect {
+        return Err(reject(
+            "an indirect CRL cannot be imported, because it can have the serial numbers of other CAs",
+        ));
+    }
     if crl.delta_base.is_some() {
         return Err(reject("a delta CRL cannot be imported; import the complete CRL"));
     }

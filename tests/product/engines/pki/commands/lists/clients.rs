@@ -19,6 +19,8 @@ nameConstraints = permitted;dirName:names
 basicConstraints = critical,CA:true
 [leaf]
 basicConstraints = CA:false
+[partial]
+issuingDistributionPoint = critical,onlyCA:true
 [ca]
 default_ca = own
 [own]
@@ -41,6 +43,8 @@ touch index
 echo 7000000000000000000000010000000000000005 > number
 openssl ca -config ca.conf -revoke revoked.pem
 openssl ca -config ca.conf -gencrl -out ca.crl
+echo 01 > number
+openssl ca -config ca.conf -gencrl -crlexts partial -cert root.pem -keyfile root.key -out partial.crl
 openssl crl -in ca.crl -outform der -out crl.der
 openssl x509 -in ca.pem -outform der -out ca.der
 openssl ec -in ca.key -outform der -out key.der
@@ -99,6 +103,10 @@ async fn a_ca_of_openssl_is_imported_from_every_format_with_its_revocations() {
         "pki issuer import old root.pem root.key --nothing-revoked",
         5,
         "another issuer",
+    );
+    assert_contains(
+        &fixture.run("pki issuer import top root.pem root.key --crl partial.crl"),
+        "lacks what the CA revoked",
     );
     fixture.run("pki issuer import top root.pem root.key --nothing-revoked");
     assert_eq!(fixture.json("pki revocation status")["may_be_missing"], false);
