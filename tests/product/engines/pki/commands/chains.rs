@@ -226,5 +226,11 @@ async fn two_issuers_revoke_one_serial_number(fixture: &Fixture) {
                 .len(),
             2
         );
+        fixture.root.delete(&format!("pki/issuer/{id}")).await;
+        let response = fixture
+            .root
+            .delete(&format!("pki/key/{}", text(&import["imported_keys"][0])))
+            .await;
+        assert_contains(&response.expect(200).text(), "can log in again");
     }
 }
