@@ -78,7 +78,8 @@ impl Status {
                     }
                     match &certificates {
                         _ if response.is_err() => {}
-                        Ok(certificates) if certificates.mounts == 0 => {}
+                        Ok(certificates)
+                            if certificates.status.mounts == 0 && certificates.problems.is_empty() => {}
                         Ok(certificates) => line["engine_certificates"] = json!(certificates),
                         Err(error) => line["engine_certificates"] = json!({"error": error.to_string()}),
                     }
