@@ -134,7 +134,7 @@ stress: deps
 
 # The names of `#[ignore]`d tests, by the target that runs them.
 CLIENT_TESTS = vault::clients:: scaleway::clients:: crud::decision_point:: import_vault:: bridges::collectors:: \
-  import::everything:: provider::programs::
+  import::everything:: provider::programs:: lists::nginx::
 REFERENCE_TESTS = manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver:: \
   drivers::mysql::mysql_ database_drivers::mysql_ ::reference:: ldap::active_directory:: github::failures::
 SPEED_TESTS = crud::latency:: a_million_decisions_a_second a_team_among_2000

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{
     cell::RefCell,
+    ffi::OsStr,
     fs,
     os::unix::fs::PermissionsExt,
     process::{Command, Stdio},
@@ -34,6 +35,8 @@ pub(crate) struct Response {
     /// The body, or standard output and standard error.
     pub text: String,
     pub json: Value,
+    /// The body, or standard output.
+    pub bytes: Vec<u8>,
 }
 
 impl Conclave {
@@ -66,7 +69,7 @@ impl Conclave {
         self.transcript.borrow_mut().push(format!("# {comment}"));
     }
 
-    pub(crate) fn write_file(&self, name: &str, content: &str) {
+    pub(crate) fn write_file(&self, name: &str, content: &(impl AsRef<[u8]> + ?Sized)) {
         let path = self.cluster.path().join(name);
         fs::write(&path, content).expect("a file");
         fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("a file");
@@ -90,21 +93,29 @@ impl Conclave {
     }
 
     pub(crate) fn run(&self, line: &str) -> Response {
-        let output = self.command(line).arg("--json").output().expect("the CLI runs");
-        let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
-        let error = if output.status.success() {
+        let response = Response::of(self.command(line).arg("--json"));
+        let error = if response.is_success {
             String::new()
         } else {
-            format!("  # fails: {:.300}", text.trim())
+            format!("  # fails: {:.300}", response.text.trim())
         };
         self.transcript
             .borrow_mut()
             .push(format!("conclave {line}{error}"));
-        Response {
-            is_success: output.status.success(),
-            json: serde_json::from_slice(&output.stdout).unwrap_or_default(),
-            text,
-        }
+        response
+    }
+
+    /// Runs a program in the cluster's directory. Two spaces enclose an empty argument.
+    pub(crate) fn tool(&self, program: impl AsRef<OsStr>, arguments: &str) -> Response {
+        let mut command = Command::new(program);
+        command
+            .args(arguments.split(' '))
+            .env("no_proxy", "127.0.0.1,localhost");
+        Response::of(command.current_dir(self.cluster.path()))
+    }
+
+    pub(crate) fn read_file(&self, name: &str) -> String {
+        fs::read_to_string(self.cluster.path().join(name)).expect("a file")
     }
 
     /// A request with a token, or without one if that is empty. Without a body, it is a `GET`.
@@ -116,6 +127,7 @@ impl Conclave {
             is_success: response.status < 300,
             json: serde_json::from_slice(&response.body).unwrap_or_default(),
             text: response.text(),
+            bytes: response.body.clone(),
         }
     }
 
@@ -161,12 +173,22 @@ impl Conclave {
     pub(crate) fn reconnect(&mut self) {
         block_on(self.cluster.wait_until_serving());
         self.http = Setec::new(&self.cluster, None);
-        let serves = || (0..self.cluster.len()).all(|_| self.read("secret/data/hr/probe").is_success);
+        let serves = || (0..self.cluster.len()).all(|_| self.read("sys/policies/acl/default").is_success);
         assert!(happens_within(TIMEOUT, serves), "the cluster serves again");
     }
 }
 
 impl Response {
+    fn of(command: &mut Command) -> Self {
+        let output = command.output().expect("the program runs");
+        Self {
+            is_success: output.status.success(),
+            text: String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned(),
+            json: serde_json::from_slice(&output.stdout).unwrap_or_default(),
+            bytes: output.stdout,
+        }
+    }
+
     #[track_caller]
     pub(crate) fn expect(self) -> Value {
         assert!(self.is_success, "{}", self.text);

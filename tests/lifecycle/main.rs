@@ -1,21 +1,19 @@
 //! A seeded, black-box run of a company's year. After each step, it compares what Conclave says with what each credential
 //! can do. `docs/dev/testing.md` says how to run it and how to add a step or a check.
 
-mod checks;
-mod company;
+mod access;
+mod accidents;
 mod conclave;
-mod counterparts;
 mod dice;
 #[path = "../logins/github/mock.rs"]
 #[allow(dead_code)]
 mod github;
+mod keys;
 #[path = "../logins/ldap/server.rs"]
 #[allow(dead_code)]
 mod ldap;
-mod probes;
 mod search;
-mod settings;
-mod steps;
+mod theme;
 mod year;
 
 use conclave_testkit::prerequisites::install_blocking;

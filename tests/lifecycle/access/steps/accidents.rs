@@ -5,15 +5,12 @@ use super::{
     access::{Owner, new_team},
 };
 use crate::{
-    company::{Company, PROVIDERS},
-    conclave::{Conclave, block_on, happens_within},
+    access::company::{Company, PROVIDERS},
+    conclave::{block_on, happens_within},
     dice::Dice,
 };
-use conclave_testkit::{BINARY, TIMEOUT};
-use std::{
-    fs,
-    process::{Command, Stdio},
-};
+use conclave_testkit::TIMEOUT;
+use std::process::Stdio;
 
 pub(super) const STEPS: &[Step] = &[
     Step::new("repeat a command", 6, repeat),
@@ -22,7 +19,7 @@ pub(super) const STEPS: &[Step] = &[
     Step::new("time passes", 2, pass_time),
     Step::new("kill the leader", 1, |company, _| {
         let leader = block_on(company.conclave.cluster.leader());
-        crash(&mut company.conclave, leader);
+        company.conclave.crash(leader);
         Some(Outcome::event(true))
     }),
     Step::new("restore a backup", 1, restore),
@@ -57,7 +54,7 @@ fn interrupt(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
     process.kill().expect("the CLI is killed");
     process.wait().expect("the CLI exits");
     conclave.note(format!("interrupted: conclave {line}"));
-    crash(conclave, 0);
+    conclave.crash(0);
     let mut response = conclave.run(&line);
     // The repetition announces only what was left to do.
     response.json.take();
@@ -66,13 +63,6 @@ fn interrupt(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
         must_succeed: true,
         ..outcome
     })
-}
-
-fn crash(conclave: &mut Conclave, node: usize) {
-    conclave.note(format!("node {node} is killed, and starts again"));
-    block_on(conclave.cluster.kill(node));
-    block_on(conclave.cluster.restart(node));
-    conclave.reconnect();
 }
 
 fn fail_providers(company: &mut Company, _: &mut Dice) -> Option<Outcome> {
@@ -87,12 +77,7 @@ fn fail_providers(company: &mut Company, _: &mut Dice) -> Option<Outcome> {
 
 /// No lifetime is close to a multiple of five hours, so nothing expires between a probe and a check.
 fn pass_time(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
-    let conclave = Some(&mut company.conclave).filter(|conclave| conclave.cluster.len() == 1)?;
-    let hours = dice.pick(&[5, 10]);
-    conclave.note(format!("{hours} hours pass"));
-    conclave.clock_offset_s += hours * 3_600;
-    block_on(conclave.cluster.advance_clock_s(hours * 3_600));
-    conclave.reconnect();
+    company.conclave.pass_hours(dice.pick(&[5, 10]))?;
     let outcome = Outcome::event(true).changing_everyone(company, "");
     for holder in &outcome.holders {
         if let Some(account) = company.choose_account(&mut dice.clone(), |account| account.holder == *holder)
@@ -106,25 +91,10 @@ fn pass_time(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
 /// Undoes a mistake, so everyone's access is as before.
 fn restore(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
     let owner = Owner::choose(company, dice, &["team", "app"])?;
-    let conclave = Some(&mut company.conclave).filter(|conclave| conclave.cluster.len() == 1)?;
-    let file = format!("{}.backup", company.step_number);
-    conclave.run(&format!("backup --output {file}")).expect();
+    let conclave = &mut company.conclave;
+    let file = conclave.back_up(company.step_number)?;
     conclave.run(&format!("{} remove {} --yes", owner.noun, owner.name));
-    block_on(conclave.cluster.kill(0));
-    let node = conclave.cluster.node(0);
-    fs::remove_dir_all(&node.data_dir).expect("the data is removed");
-    let mut command = Command::new(*BINARY);
-    command
-        .args(["restore", &file, "--keep-credentials", "--config"])
-        .arg(&node.config);
-    let output = command
-        .current_dir(conclave.cluster.path())
-        .output()
-        .expect("the CLI runs");
-    assert!(output.status.success(), "{output:?}");
-    conclave.note(format!("{file} is restored with --keep-credentials"));
-    block_on(conclave.cluster.restart(0));
-    conclave.reconnect();
+    conclave.restore(&file);
     for line in [
         "external-effects resume",
         "pki revocations confirm --mount pki --yes",

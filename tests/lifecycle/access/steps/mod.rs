@@ -1,5 +1,4 @@
-//! The steps, one file per family. A step takes its arguments from its dice and from Conclave's output, never from probes
-//! or checks, so that shrinking can replay it without them.
+//! The steps, one file per family.
 
 mod access;
 mod accidents;
@@ -7,31 +6,10 @@ mod people;
 mod structure;
 mod work;
 
-use crate::{company::Company, conclave::Response, dice::Dice};
-use conclave_testkit::BINARY;
-use std::{collections::BTreeSet, process::Command, sync::LazyLock};
+use crate::{access::company::Company, conclave::Response, dice::Dice};
+use std::collections::BTreeSet;
 
-/// Every year starts with these, so that its other steps have something to act on.
-pub(crate) const OPENING: &[&str] = &[
-    "join",
-    "join",
-    "add a team",
-    "add a team",
-    "add an application",
-    "grant a role",
-];
-
-/// Returns `None`, and changes nothing, if the step does not apply.
-type Action = fn(&mut Company, &mut Dice) -> Option<Outcome>;
-
-pub(crate) struct Step {
-    pub name: &'static str,
-    /// How often it occurs in a deck.
-    pub weight: u64,
-    action: Action,
-    /// A command, and a word of its help that older releases lack.
-    requirement: Option<(&'static str, &'static str)>,
-}
+type Step = crate::theme::Step<fn(&mut Company, &mut Dice) -> Option<Outcome>>;
 
 /// What a step did, and what that promises.
 #[derive(Default)]
@@ -54,7 +32,7 @@ pub(crate) struct Outcome {
     pub declares_health: bool,
 }
 
-/// A line that the settings of a team or application have afterwards, or lack. See [`crate::settings::lines`].
+/// A line that the settings of a team or application have afterwards, or lack. See [`super::settings::lines`].
 pub(crate) struct Effect {
     pub owner: String,
     pub line: String,
@@ -71,45 +49,6 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Step> {
     ]
     .into_iter()
     .flatten()
-}
-
-impl Step {
-    const fn new(name: &'static str, weight: u64, action: Action) -> Self {
-        Self {
-            name,
-            weight,
-            action,
-            requirement: None,
-        }
-    }
-
-    const fn requiring(mut self, command: &'static str, word: &'static str) -> Self {
-        self.requirement = Some((command, word));
-        self
-    }
-
-    pub(crate) fn is_supported(&self) -> bool {
-        static UNSUPPORTED: LazyLock<Vec<&str>> = LazyLock::new(|| {
-            let lacks = |(command, word): (&str, &str)| {
-                let help = Command::new(*BINARY)
-                    .args(command.split(' '))
-                    .arg("--help")
-                    .output();
-                !String::from_utf8_lossy(&help.expect("the CLI runs").stdout).contains(word)
-            };
-            let names = all()
-                .filter(|step| step.requirement.is_some_and(lacks))
-                .map(|step| step.name);
-            names
-                .inspect(|name| println!("This binary cannot {name}."))
-                .collect()
-        });
-        !UNSUPPORTED.contains(&self.name)
-    }
-
-    pub(crate) fn take(&self, company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
-        self.is_supported().then(|| (self.action)(company, dice))?
-    }
 }
 
 impl Outcome {

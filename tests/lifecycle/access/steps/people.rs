@@ -2,7 +2,7 @@
 
 use super::{Outcome, Step};
 use crate::{
-    company::{Company, Credential, GROUPS, Method, NAMES, PROVIDERS, Person, Secret},
+    access::company::{Company, Credential, GROUPS, Method, NAMES, PROVIDERS, Person, Secret},
     conclave::text,
     dice::Dice,
 };

@@ -2,11 +2,13 @@
 
 use super::{Outcome, Step};
 use crate::{
-    company::{Account, Company, GROUPS, Method, PROVIDERS, Secret},
-    conclave::text,
+    access::{
+        company::{Account, Company, GROUPS, Method, PROVIDERS, Secret},
+        probes::{DATABASE_ROLE, PKI_ROLE, SSH_ROLE, TRANSIT_KEY},
+        settings,
+    },
+    conclave::{items, text},
     dice::Dice,
-    probes::{DATABASE_ROLE, PKI_ROLE, TRANSIT_KEY},
-    settings,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -39,6 +41,7 @@ pub(super) const STEPS: &[Step] = &[
     })
     .requiring("user", "unlink"),
     Step::new("link a certificate", 1, link_certificate).requiring("user", "unlink"),
+    Step::new("unlink a login", 2, unlink).requiring("user", "unlink"),
     Step::new("offboard", 2, offboard),
     Step::new("enable", 2, enable),
 ];
@@ -152,10 +155,11 @@ fn other_grant(dice: &mut Dice) -> Grant {
         dice.pick(&["web/probe", "web/prod/probe"]),
     );
     let policy = dice.pick(&["encrypt", "no-hr"]);
-    match dice.roll() % 5 {
+    match dice.roll() % 6 {
         0 => (format!("--use {TRANSIT_KEY}"), "use", TRANSIT_KEY.to_owned()),
         1 => (format!("--policy {policy}"), "policy", policy.to_owned()),
         2 => (format!("--{level} eu/apps//ci/"), level, "eu/apps/ci/".to_owned()),
+        3 => (format!("--use {SSH_ROLE}"), "use", SSH_ROLE.to_owned()),
         _ => (
             format!("--{level}-secret {secret}"),
             level,
@@ -403,6 +407,44 @@ fn link(company: &mut Company, dice: &mut Dice, command: fn(&str, &str) -> Strin
     Some(Outcome::of(response).changing([holder], ""))
 }
 
+/// The login becomes a new person, and the tokens of both end.
+fn unlink(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
+    let index = company.choose_account(dice, |account| {
+        !account.entity.is_empty()
+            && company.person(&account.holder).is_some()
+            && holders(company, |other| other.entity == account.entity).len() > 1
+    })?;
+    let account = &company.accounts[index];
+    let (holder, entity) = (account.holder.clone(), account.entity.clone());
+    let mount = format!("auth/{}/", account.method.mount());
+    let people = company.conclave.list("people");
+    let logins = &people.iter().find(|person| person["id"] == entity)?["logins"];
+    let login = items(logins).iter().find(|login| login["mount"] == mount)?;
+    let line = format!("user unlink {entity} '{mount}{}' --yes", text(&login["name"]));
+    let mut outcome = Outcome::of(company.conclave.run(&line));
+    outcome.must_succeed = true;
+    if outcome.response.is_success {
+        let is_new = |person: &Value| people.iter().all(|known| known["id"] != person["id"]);
+        let person = company
+            .conclave
+            .list("people")
+            .into_iter()
+            .find(is_new)
+            .expect("a new person");
+        text(&person["id"]).clone_into(&mut company.accounts[index].entity);
+        for (position, credential) in company.credentials.iter_mut().enumerate() {
+            if credential.entity == entity && credential.can_call() {
+                outcome.ended.push(position);
+            }
+            if credential.account == Some(index) {
+                text(&person["id"]).clone_into(&mut credential.entity);
+            }
+        }
+        company.log_in(index);
+    }
+    Some(outcome.changing([holder], ""))
+}
+
 fn link_certificate(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
     let certificates = company
         .credentials
@@ -416,7 +458,11 @@ fn link_certificate(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {
         "user link {} {} --yes",
         company.accounts[account].entity, certificate.id
     );
-    Some(Outcome::of(company.conclave.run(&line)))
+    // The certificate of an offboarded person is locked out.
+    let holder = company.accounts[account]
+        .is_barred
+        .then(|| certificate.holder.clone());
+    Some(Outcome::of(company.conclave.run(&line)).changing(holder, ""))
 }
 
 fn offboard(company: &mut Company, dice: &mut Dice) -> Option<Outcome> {

@@ -1,7 +1,10 @@
 //! A change succeeded: it has its stated effect, and nobody else's access changed unannounced.
 
 use super::{Evidence, Verdicts, operations_in};
-use crate::{company::Credential, conclave::items, settings};
+use crate::{
+    access::{company::Credential, settings},
+    conclave::items,
+};
 use serde_json::Value;
 
 pub(super) fn check(evidence: &Evidence<'_>, verdicts: &mut Verdicts) {

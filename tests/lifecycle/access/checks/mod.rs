@@ -8,10 +8,13 @@ mod shown;
 mod valid;
 
 use crate::{
-    company::{Company, Credential},
+    access::{
+        company::{Company, Credential},
+        probes::Observation,
+        steps::Outcome,
+    },
     conclave::{items, text},
-    probes::Observation,
-    steps::Outcome,
+    theme::Verdicts,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -35,13 +38,6 @@ pub(crate) struct Evidence<'a> {
     pub after: &'a Observation,
 }
 
-#[derive(Default)]
-pub(crate) struct Verdicts {
-    pub has_applied: bool,
-    /// Each has a kind, which tells distinct failures apart, and the details.
-    pub failures: Vec<(String, String)>,
-}
-
 /// An operation that a credential gained or lost in a step.
 struct Difference<'a> {
     index: usize,
@@ -49,15 +45,6 @@ struct Difference<'a> {
     target: &'a str,
     operation: &'a str,
     is_gain: bool,
-}
-
-impl Verdicts {
-    fn require(&mut self, holds: bool, kind: &str, detail: impl FnOnce() -> String) {
-        self.has_applied = true;
-        if !holds {
-            self.failures.push((kind.to_owned(), detail()));
-        }
-    }
 }
 
 impl Evidence<'_> {

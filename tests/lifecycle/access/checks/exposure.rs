@@ -2,9 +2,8 @@
 
 use super::{Evidence, Verdicts};
 use crate::{
-    company::Company,
+    access::{company::Company, probes::DIRECTORIES},
     conclave::{items, text},
-    probes::DIRECTORIES,
 };
 use serde_json::{Value, json};
 

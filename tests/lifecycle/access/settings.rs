@@ -1,9 +1,11 @@
 //! Reads what `show` and `list` print about a team or an application.
 
 use crate::{
-    company::Account,
+    access::{
+        company::Account,
+        probes::{DATABASE_ROLE, PKI_ROLE},
+    },
     conclave::{items, text},
-    probes::{DATABASE_ROLE, PKI_ROLE},
 };
 use serde_json::Value;
 

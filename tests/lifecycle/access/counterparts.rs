@@ -1,7 +1,7 @@
 //! The systems around Conclave: an OIDC provider, GitHub, OpenLDAP, Valkey, and OpenSSL as the verifier.
 
 use crate::{
-    company::{GROUPS, Method, Person},
+    access::company::{GROUPS, Method, Person},
     conclave::{Conclave, Response, block_on, items, text},
     github::{Fault, GitHub, User},
     ldap::{self, BIND_DN, BIND_PASSWORD, Directory, GROUP_DN, USER_DN},
@@ -14,7 +14,6 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
-    process::Command,
     sync::{Arc, Mutex},
 };
 
@@ -197,9 +196,5 @@ pub(crate) fn verifies(conclave: &Conclave, issued: &Value) -> bool {
         "verify -CAfile root.pem -untrusted issuer.pem -CRLfile crls.pem -crl_check -attime {} leaf.pem",
         conclave.now_s() + 60
     );
-    let output = Command::new("openssl")
-        .args(arguments.split(' '))
-        .current_dir(conclave.cluster.path())
-        .output();
-    output.expect("OpenSSL runs").status.success()
+    conclave.tool("openssl", &arguments).is_success
 }

@@ -2,10 +2,8 @@
 
 use super::{Evidence, Verdicts, operations_in};
 use crate::{
-    company::Credential,
+    access::{company::Credential, probes::Abilities, settings},
     conclave::{items, text},
-    probes::Abilities,
-    settings,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};

@@ -2,10 +2,12 @@
 
 use super::{Evidence, Verdicts};
 use crate::{
-    company::Secret,
+    access::{
+        company::Secret,
+        counterparts::verifies,
+        probes::{DATABASE_ROLE, PKI_ROLE},
+    },
     conclave::{block_on, items, text},
-    counterparts::verifies,
-    probes::{DATABASE_ROLE, PKI_ROLE},
 };
 use serde_json::json;
 

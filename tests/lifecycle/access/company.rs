@@ -2,11 +2,13 @@
 //! predicts what a credential may do.
 
 use crate::{
+    access::{
+        counterparts::{Counterparts, verifies},
+        probes::{self, DIRECTORIES, Directory},
+    },
     conclave::{Conclave, block_on, text},
-    counterparts::{Counterparts, verifies},
     dice::Dice,
     ldap::password_of,
-    probes::{self, DIRECTORIES, Directory},
 };
 use conclave_testkit::Identity;
 use serde_json::{Value, json};
@@ -100,6 +102,7 @@ impl Company {
         let conclave = Conclave::start(nodes, &NAMES);
         let counterparts = Counterparts::start(&conclave);
         conclave.run("pki setup --domain example.com").expect();
+        conclave.run("ssh setup --user deploy").expect();
         conclave.write_file("root.pem", &conclave.read("pki-root/ca/pem").text);
         let rule = |path: &str, capability: &str| {
             format!("path \"{path}\" {{ capabilities = [\"{capability}\"] }}\n")

@@ -3,9 +3,11 @@
 
 use super::{Evidence, Verdicts};
 use crate::{
-    company::{Credential, Secret},
+    access::{
+        company::{Credential, Secret},
+        probes::{DATABASE_ROLE, PKI_ROLE},
+    },
     conclave::happens_within,
-    probes::{DATABASE_ROLE, PKI_ROLE},
 };
 use std::time::{Duration, Instant};
 

@@ -2,7 +2,7 @@
 //! authorizes differently appears as a change that nobody announced.
 
 use crate::{
-    company::{Company, Secret},
+    access::company::{Company, Secret},
     conclave::{Conclave, block_on, build_request},
     dice::Dice,
 };
@@ -24,6 +24,7 @@ pub(crate) const DIRECTORIES: [Directory; 6] = [
 ];
 pub(crate) const DATABASE_ROLE: &str = "database/creds/shop";
 pub(crate) const PKI_ROLE: &str = "pki/issue/default";
+pub(crate) const SSH_ROLE: &str = "ssh/sign/user";
 pub(crate) const TRANSIT_KEY: &str = "transit/encrypt/orders";
 
 #[derive(Clone, Copy)]
@@ -136,7 +137,7 @@ fn attempt(conclave: &Conclave, http: &Setec, token: &str, probes: &[Probe]) -> 
         let operations = abilities.entry(probe.target.clone()).or_default();
         let expected: &[u16] = match (probe.target.as_str(), probe.operation) {
             _ if response.status == 403 => continue,
-            (PKI_ROLE, _) => &[400],
+            (PKI_ROLE | SSH_ROLE, _) => &[400],
             // An earlier probe has destroyed the version.
             (_, "delete") => &[200, 204, 404],
             _ => &[200],
@@ -161,12 +162,13 @@ fn attempt(conclave: &Conclave, http: &Setec, token: &str, probes: &[Probe]) -> 
     abilities
 }
 
-fn engine_probes() -> [Probe; 3] {
-    // The role rejects this name after the request is authorized, so that probes leave no certificates behind.
+fn engine_probes() -> [Probe; 4] {
+    // The roles reject these requests after authorizing them, so that probes leave no certificates behind.
     let certificate = json!({"common_name": "probe.invalid"});
     [
         (DATABASE_ROLE, Value::Null),
         (PKI_ROLE, certificate),
+        (SSH_ROLE, json!({"public_key": "invalid"})),
         (TRANSIT_KEY, json!({"plaintext": "e30="})),
     ]
     .map(|(target, body)| Probe {

@@ -2,10 +2,12 @@
 
 use super::{Outcome, Step};
 use crate::{
-    company::{Company, Credential, Secret},
+    access::{
+        company::{Company, Credential, Secret},
+        probes::{DATABASE_ROLE, DIRECTORIES, PKI_ROLE, TRANSIT_KEY},
+    },
     conclave::{Response, block_on, text},
     dice::Dice,
-    probes::{DATABASE_ROLE, DIRECTORIES, PKI_ROLE, TRANSIT_KEY},
 };
 use conclave_testkit::setec::Setec;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use super::{Outcome, Step};
 use crate::{
-    company::{Company, Method},
+    access::company::{Company, Method},
     dice::Dice,
 };
 
