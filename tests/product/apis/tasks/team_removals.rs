@@ -242,6 +242,22 @@ async fn certificates_are_listed(fixture: &Fixture, issuer: &Issuer) {
             .await
             .expect(200);
     }
+    let create = format!(
+        "app create job --use pki/issue/any --github acme/shop --repository-id 42 --branch main --issuer {}",
+        issuer.url()
+    );
+    let audience = fixture.json(&create).await["app"]["login"]["audience"].take();
+    let claims = json!({"aud": audience, "repository": "acme/shop", "repository_id": "42", "ref": "refs/heads/main", "event_name": "push"});
+    let login = json!({"role": "job", "jwt": issuer.sign(claims)});
+    let job = fixture.log_in("github-actions", login).await.expect("a token");
+    job.post("pki/issue/any", json!({"common_name": "job.example.com"}))
+        .await
+        .expect(200);
+    let output = fixture.run("app delete job --yes").await;
+    assert!(
+        output.contains("job.example.com") && !output.contains("one.example.com"),
+        "{output}"
+    );
     let output = fixture.run("team update d --remove-sso-group one").await;
     assert!(
         output.contains("one.example.com") && !output.contains("two.example.com"),

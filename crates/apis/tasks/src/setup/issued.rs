@@ -335,6 +335,8 @@ impl Sweep<'_> {
             format!("{}inventory", issuer.mount),
         );
         let (mut certificates, mut cursor) = (Vec::new(), Some(String::new()));
+        // An entry shows only the user of a login that has one, such as a CI job. The filter also matches its role.
+        let app = (self.setup.kind == SetupKind::App).then(|| format!("role:{}", self.setup.name));
         for _ in 0..ITEMS_MAX {
             let Some(position) = cursor.take() else {
                 break;
@@ -345,13 +347,12 @@ impl Sweep<'_> {
                 ("cursor", position.as_str()),
             ];
             query.extend(issuer.exact_role().map(|role| ("role", role)));
+            query.extend(app.as_deref().map(|role| ("requester", role)));
             let page: InventoryPage = typed(&path, api.query(&path, &query).await?.unwrap_or_default())?;
             for entry in page.certificates {
                 let requester = entry.requester.unwrap_or_default();
-                let is_own = self.setup.kind == SetupKind::App
-                    && requester.strip_prefix("role:") == Some(self.setup.name.as_str());
                 if matches_glob(&issuer.role, &entry.role.unwrap_or_default())
-                    && (is_own || self.is_affected(entry.entity_id.as_deref()).await != Some(false))
+                    && (app.is_some() || self.is_affected(entry.entity_id.as_deref()).await != Some(false))
                 {
                     certificates.push(format!(
                         "{} ({}, requested by {requester})",
