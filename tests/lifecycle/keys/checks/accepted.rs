@@ -32,10 +32,9 @@ pub(super) fn check_lists(site: &Site, verification: &Verification<'_>, verdicts
         });
     }
     // The other sources cost processes, so they take turns.
-    let (source, lists) = match site.step_number % 3 {
+    let (source, lists) = match site.step_number % 2 {
         0 => ("`pki crl`", saved_lists(site, mount)),
-        1 => ("its URL", downloaded_lists(site, verification)),
-        _ => return,
+        _ => ("its URL", downloaded_lists(site, verification)),
     };
     let others = verification.decide(site, &lists).expect("the roots' CRLs");
     for leaf in authority.leaves.iter().filter(|leaf| leaf.request.is_some()) {

@@ -37,8 +37,8 @@ fn mounts(site: &Site) -> Vec<(&str, &str, &str)> {
 fn restore(site: &mut Site, dice: &mut Dice, sequel: fn(&mut Site) -> Outcome) -> Option<Outcome> {
     let file = site.conclave.back_up(site.step_number)?;
     certificates::revoke(site, dice);
-    ssh::revoke(site, dice);
     ssh::delete(site, dice);
+    ssh::revoke(site, dice);
     if dice.one_in(4) {
         authorities::revoke_default(site, dice, false);
     }
