@@ -21,7 +21,7 @@ pub struct MountIssuers {
     pub unchanged: Precondition,
 }
 
-/// A private key without an issuer. What a deleted issuer had revoked stays revoked.
+/// A key without an issuer, whose private part the mount has or had. What a deleted issuer had revoked stays revoked.
 #[derive(Clone)]
 pub struct SpareKey {
     pub public_key: SubjectKey,

@@ -4,9 +4,8 @@ use crate::{
     ATTEMPTS_MAX, Batch, Certificate, CertificateStore, DAY_MS, Result, Snapshot, audit_details,
     batch::{Attempt, Authorization},
     index_key::IndexKey,
-    layout::{NewRecord, halves, kind, parse},
+    layout::{NewRecord, kind, parse},
     metric_definitions as metrics,
-    snapshot::stop_if,
     store::Work,
 };
 use conclave_cluster::{
@@ -196,27 +195,6 @@ impl CertificateStore {
             }
         }
         Err(OperationError::Changing)
-    }
-
-    /// Whether a list other than these has an unexpired certificate. It reads only the index.
-    pub fn has_revocations_outside(&self, lists: Vec<String>) -> BoxFuture<'_, Result<bool>> {
-        async move {
-            let read = move |snapshot: &Snapshot| {
-                let digests: HashSet<_> = lists
-                    .iter()
-                    .map(|list| snapshot.layout.list_digest(list))
-                    .collect();
-                let (start, mut is_found) = (IndexKey::first_at(snapshot.now_ms()).handle(), false);
-                snapshot.scan(kind::REVOCATION, &[], start, &mut |_, lease| {
-                    is_found = !digests.contains(&halves(lease.0).0);
-                    Ok(stop_if(is_found))
-                })?;
-                Ok(is_found)
-            };
-            self.read_blocking(Work::WholeMount, &self.snapshot().await?, read)
-                .await
-        }
-        .boxed()
     }
 
     /// The serial numbers of all revocations, sorted.

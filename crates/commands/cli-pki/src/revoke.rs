@@ -3,7 +3,12 @@
 use crate::{Engine, ISSUER, Mount, MountArgs, issue::read_bytes, send_revocation};
 use conclave_cli_admin::text::in_namespace;
 use conclave_cli_connection::vault::{Lookup, VaultRequest, VaultSession, path_segment};
-use conclave_cli_io::{CliError, input::Confirmation, output::Format};
+use conclave_cli_io::{
+    CliError,
+    input::Confirmation,
+    output::{Format, one_line},
+};
+use conclave_client::ClientError;
 use conclave_files::pem;
 use conclave_proto::{kinds::EngineKind, messages::RevokeCertificate};
 use conclave_vault_client::objects::{Keys, MountTable};
@@ -36,12 +41,13 @@ enum Subject<'a> {
     File(Box<Certificate>),
 }
 
-/// A mount that has the key of the certificate's issuer.
+/// A mount that has the certificate's issuer.
 struct Target {
     /// From the session's namespace, with a trailing slash.
     mount: String,
     /// The mount's own issuers are revoked at another route than other certificates.
     issuer_id: Option<String>,
+    has_key: bool,
 }
 
 impl Revoke<'_> {
@@ -66,10 +72,14 @@ impl Revoke<'_> {
                 )
                 .await
             };
-            self.mount
-                .select(Engine::Pki)
-                .run_with_option(ISSUER, self.issuer, format, work)
-                .await
+match self.mount.select(Engine::Pki).run_with_option(ISSUER, self.issuer, format, work).await {
+Err(error) if error.is_not_found() && self.mount.mount.is_none() && self.issuer.is_none() => {
+let message = "no PKI mount that you may use has this certificate; give --namespace, or --mount and, \
+                                   for a serial number that is not stored, --issuer";
+Err(ClientError::NotFound(message.to_owned()).into())
+}
+result => result,
+}
         }
         .boxed_local()
     }
@@ -141,6 +151,7 @@ impl Revoke<'_> {
             }
         };
         let mut targets = find_targets(&public, mounts, &certificate).await?;
+        targets.retain(|target| target.has_key || self.mount.mount.is_some());
         for _ in 0..NAMESPACES_MAX {
             let Some(parent) = namespaces.pop_front().filter(|_| targets.is_empty()) else {
                 break;
@@ -151,6 +162,7 @@ impl Revoke<'_> {
                     let namespace = format!("{parent}{}/", child.trim_end_matches('/'));
                     let mounts = visible_mounts(session, &namespace, EngineKind::Pki).await?;
                     targets.extend(find_targets(&public, mounts, &certificate).await?);
+                    targets.retain(|target| target.has_key);
                     namespaces.push_back(namespace);
                 }
             }
@@ -168,6 +180,12 @@ impl Revoke<'_> {
     ) -> Result<(), CliError> {
         let ((serial, fields), (certificate, targets)) = (subject.request(), location);
         let mounts: Vec<&str> = targets.iter().map(|target| target.mount.as_str()).collect();
+        if self.mount.mount.is_none() && certificate.is_self_signed() {
+            return Err(CliError::Invalid(format!(
+                "this is the root {}; to revoke it and all below it, add --mount {}",
+                certificate.subject, mounts[0]
+            )));
+        }
         let question = format!(
             "Revoke the certificate {serial} of {}{}{}? That cannot be undone.",
             mounts.join(" and "),
@@ -202,7 +220,7 @@ impl Revoke<'_> {
             confirmation.require(&question)?;
         }
         let (mut time, mut failure) = (None, None);
-        for Target { mount, issuer_id } in targets {
+        for Target { mount, issuer_id, .. } in targets {
             let request = match issuer_id {
                 Some(id) => VaultRequest::write(&format!("{mount}issuer/{id}/revoke"), &json!({})),
                 None => VaultRequest::write(&format!("{mount}revoke"), &fields),
@@ -226,10 +244,17 @@ impl Revoke<'_> {
         result["revoked"] = json!(time.is_some());
         result["revocation_time"] = json!(time);
         result["mounts"] = json!(mounts);
-        let state = if time.is_some() {
-            "is revoked"
-        } else {
-            "was not revoked"
+        let state = match time {
+            None => "was not revoked".to_owned(),
+            Some(_) if !targets[0].has_key => format!(
+                "is recorded in {}, which lacks its CA's key, so revoke it at that CA too",
+                mounts[0]
+            ),
+            Some(_) if certificate.is_ca() => format!(
+                "of the CA {} is revoked",
+                one_line(&certificate.subject.to_string())
+            ),
+            Some(_) => "is revoked".to_owned(),
         };
         format.print(&result, || format!("The certificate {serial} {state}."))
     }
@@ -265,7 +290,20 @@ fn read_file(path: &Path) -> Result<Certificate, CliError> {
         return Ok(certificate);
     }
     let chain = pem::certificates(path).map_err(|error| CliError::Invalid(error.to_string()))?;
-    let certificate = chain.first().and_then(|der| Certificate::from_der(der).ok());
+    let mut certificates = chain.iter().map(|der| Certificate::from_der(der).ok());
+    let certificate = certificates.next().flatten();
+    // In a reversed chain, the first certificate is not the one that the file is about.
+    if let Some(first) = certificate.as_ref().filter(|first| first.is_ca())
+        && certificates
+            .flatten()
+            .any(|other| !other.is_ca() || other.is_signed_by(first))
+    {
+        return Err(CliError::Invalid(format!(
+            "{} starts with the CA {}; give a file with only the certificate to revoke",
+            path.display(),
+            first.subject
+        )));
+    }
     certificate
         .ok_or_else(|| CliError::Invalid(format!("{}: the certificate cannot be parsed", path.display())))
 }
@@ -324,7 +362,7 @@ async fn find_targets(
         let list: Option<Value> = public
             .find(VaultRequest::list(&format!("{mount}issuers")))
             .await?;
-        let (list, mut has_signer, mut issuer_id) = (list.unwrap_or_default(), false, None);
+        let (list, mut has_key, mut issuer_id) = (list.unwrap_or_default(), None, None);
         for (id, info) in list["key_info"].as_object().into_iter().flatten() {
             let is_candidate = [&certificate.issuer, &certificate.subject]
                 .iter()
@@ -332,13 +370,19 @@ async fn find_targets(
             if is_candidate
                 && let Some(issuer) = read_certificate(public, &format!("{mount}issuer/{id}/json")).await?
             {
-                has_signer |= info["key_id"] != "" && certificate.is_signed_by(&issuer);
+                if certificate.is_signed_by(&issuer) {
+                    has_key = Some(info["key_id"] != "");
+                }
                 if issuer == *certificate {
                     issuer_id = Some(id.clone());
                 }
             }
         }
-        targets.extend(has_signer.then_some(Target { mount, issuer_id }));
+        targets.extend(has_key.map(|has_key| Target {
+            mount,
+            issuer_id,
+            has_key,
+        }));
     }
     Ok(targets)
 }

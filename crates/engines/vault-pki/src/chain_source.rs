@@ -34,7 +34,7 @@ pub fn mount_issuers<'a>(
             revoked_ms: issuer.revoked_ms,
         });
         let spare_keys = record.keys.iter().filter(|key| !used_keys.contains(&key.id));
-        let spare_keys = spare_keys.map(|key| SpareKey {
+        let spare_keys = spare_keys.chain(&record.deleted_keys).map(|key| SpareKey {
             public_key: key.public_key.clone(),
             list_name: list_name_of,
         });

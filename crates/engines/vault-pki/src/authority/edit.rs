@@ -7,6 +7,7 @@ use crate::{
 };
 use conclave_catalog::registry::{Draft, DraftStep, Record};
 use conclave_cluster::{
+    apply::CLUSTER_SETTINGS,
     command::{MetadataRead, Operation},
     model::Action,
 };
@@ -23,6 +24,7 @@ use tokio::{sync::Mutex, time::timeout_at};
 
 const ISSUERS_MAX: usize = 500;
 const KEYS_MAX: usize = 500;
+const DELETED_KEYS_MAX: usize = 100;
 /// The record must fit into one command.
 const RECORD_BYTES_MAX: usize = 2 << 20;
 /// The most issuers whose chains count as a short job of the pool.
@@ -33,6 +35,7 @@ pub(crate) struct Edit {
     base: Authority,
     record: AuthorityRecord,
     are_chains_outdated: bool,
+    retains_deleted_keys: bool,
     pub(crate) now_ms: u64,
     /// What the audit entry says was done. If it stays empty, nothing is written.
     pub(crate) description: String,
@@ -74,6 +77,7 @@ impl Edit {
                 record: AuthorityRecord::clone(&base),
                 base,
                 are_chains_outdated: false,
+                retains_deleted_keys: scope.app.cluster.state_machine_version() >= CLUSTER_SETTINGS,
                 now_ms,
                 description: String::new(),
             })
@@ -96,6 +100,9 @@ impl Edit {
             issuer.key_id = Some(key.id.clone());
             record.default_issuer.get_or_insert_with(|| issuer.id.clone());
         }
+        record
+            .deleted_keys
+            .retain(|deleted| deleted.public_key != key.public_key);
         record.keys.push(key.clone());
         Ok(())
     }
@@ -151,6 +158,14 @@ impl Edit {
                 "the key is in use by issuer {}; delete that first",
                 issuer.label()
             )));
+        }
+        if self.retains_deleted_keys {
+            record
+                .deleted_keys
+                .extend(record.keys.iter().find(|key| key.id == id).cloned());
+            if record.deleted_keys.len() > DELETED_KEYS_MAX {
+                record.deleted_keys.remove(0);
+            }
         }
         record.keys.retain(|key| key.id != id);
         record.default_key.take_if(|default_id| default_id == id);

@@ -56,6 +56,9 @@ pub(crate) struct AuthorityRecord {
     revision: u64,
     issuers: Vec<IssuerRecord>,
     pub(crate) keys: Vec<CaKey>,
+    /// The public parts of the last deleted keys, oldest first. They let Conclave's logins find those keys' revocations.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) deleted_keys: Vec<CaKey>,
     pub(crate) default_issuer: Option<String>,
     pub(crate) default_key: Option<String>,
     pub(crate) default_follows_latest_issuer: bool,

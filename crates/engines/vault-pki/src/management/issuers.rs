@@ -443,7 +443,6 @@ async fn delete_all(call: Call) -> Result<ApiResponse, VaultError> {
     for id in key_ids {
         private_keys::discard(scope, &id).await;
     }
-    let warning = "DELETE /root deletes all keys and issuers, and so ends their CRLs and OCSP. Remove its CAs from cert \
-        roles and tls.client_authority, or its revoked certificates can log in again. To delete one, use issuer/REF or key/REF.";
+    let warning = "DELETE /root deletes all keys and issuers, and so ends their CRLs and OCSP. To delete one, use issuer/REF or key/REF.";
     Ok(envelope::no_content(&call.caller, &[warning.to_owned()]))
 }

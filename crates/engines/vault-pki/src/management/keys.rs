@@ -222,18 +222,8 @@ async fn delete(call: Call) -> Result<ApiResponse, VaultError> {
         Ok(Some((id, was_default)))
     };
     let mut warnings = Vec::new();
-    if let (authority, Some((id, was_default))) = change(scope, remove).await? {
+    if let (_, Some((id, was_default))) = change(scope, remove).await? {
         private_keys::discard(scope, &id).await;
-        let lists = authority.issuers().map(|issuer| issuer.list_name()).collect();
-        if scope
-            .certificates()
-            .has_revocations_outside(lists)
-            .await
-            .unwrap_or(true)
-        {
-            warnings.push("A deleted issuer has revoked certificates that have not expired. If this was its key, remove that CA from \
-                 cert roles and tls.client_authority, or they can log in again.".to_owned());
-        }
         if was_default {
             warnings.push(format!(
                 "Deleted key {id} was the default key. Select another in config/keys."

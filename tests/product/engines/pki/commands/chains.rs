@@ -58,7 +58,19 @@ async fn a_revocation_takes_effect_everywhere_but_only_from_the_mount_with_the_k
     )
     .await;
     let copy = text(&copy["imported_issuers"][0]);
-    fixture.run("pki revoke a.pem --mount pki --namespace team --yes");
+    assert_contains(
+        &fixture.run("pki revoke a.pem --mount pki --namespace team --yes"),
+        "lacks its CA's key",
+    );
+    fixture.run("pki chain --root --output root.pem");
+    fixture.fail("pki revoke root.pem --yes", 5, "--mount pki-root");
+    let reversed = fixture.read_file("root.pem") + &fixture.read_file("a.pem");
+    fs::write(fixture.home.path().join("reversed.pem"), reversed).expect("a file");
+    fixture.fail(
+        "pki revoke reversed.pem --mount pki-root --yes",
+        5,
+        "starts with the CA",
+    );
     call_at(root, &format!("team/pki/issuer/{copy}/revoke"), json!({})).await;
     let response = root
         .post(
@@ -152,7 +164,7 @@ async fn a_client_certificate_is_rejected_once_the_mount_has_the_key(fixture: &F
     }
     let issuers = root.get("clients/issuers?list=true").await.expect(200).json();
     let issuer = format!("clients/issuer/{}", text(&issuers["data"]["keys"][0]));
-    for path in [issuer.as_str(), "sys/mounts/clients"] {
+    for path in [issuer.as_str(), "clients/root", "sys/mounts/clients"] {
         let response = root.delete(path).await;
         assert!(matches!(response.status, 200 | 204), "{}", response.text());
         send(client.bare_request(Method::GET, "/conclave/v1/whoami"))
@@ -226,11 +238,5 @@ async fn two_issuers_revoke_one_serial_number(fixture: &Fixture) {
                 .len(),
             2
         );
-        fixture.root.delete(&format!("pki/issuer/{id}")).await;
-        let response = fixture
-            .root
-            .delete(&format!("pki/key/{}", text(&import["imported_keys"][0])))
-            .await;
-        assert_contains(&response.expect(200).text(), "can log in again");
     }
 }
