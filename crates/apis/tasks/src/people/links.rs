@@ -17,6 +17,7 @@ use conclave_proto::{
         effective::ChangeQuery,
         people::{LinkRequest, LinkResult, is_record_name},
     },
+    views::GrantList,
 };
 use conclave_types::grants::Principal;
 use futures::FutureExt;
@@ -120,6 +121,7 @@ impl Linking {
                     )));
                 }
                 principals.push(self.login.clone());
+                self.warn_without_grants().await;
             }
         }
         let (name, login) = (&self.account.person.name, &self.login);
@@ -137,6 +139,17 @@ impl Linking {
             json!({ "certificate_principals": principals }),
         )
         .await
+    }
+
+    /// A misspelled principal would lock out nothing.
+    async fn warn_without_grants(&mut self) {
+        let list = self.inquiry.api.native_get::<GrantList>("grants").await;
+        if list.is_ok_and(|list| !list.grants.contains_key(&self.login)) {
+            self.report.warnings.push(format!(
+                "{} has no grants, so check the name: `conclave whoami` with the certificate prints it.",
+                self.login
+            ));
+        }
     }
 
     async fn link_login(&mut self) -> Result<(), TaskError> {

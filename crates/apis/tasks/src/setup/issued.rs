@@ -161,7 +161,7 @@ impl Sweep<'_> {
                 }
                 Product::IdentityToken => {
                     self.warn(format!(
-                        "identity tokens from {source} remain valid until they expire"
+                        "any identity tokens from {source} remain valid until they expire"
                     ));
                     continue;
                 }

@@ -127,6 +127,17 @@ impl Administrators {
     }
 }
 
+/// Gives the administrators their current names, if those can be read.
+pub(super) async fn add_current_names(api: &Api, setup: &SetupName, users: &mut [TeamUser]) {
+    let current = roster(api, setup, users).await.unwrap_or_default().users;
+    for user in users {
+        user.current_name = current
+            .iter()
+            .find(|other| other.id == user.id)
+            .and_then(|other| other.current_name.clone());
+    }
+}
+
 /// The named administrators as they are now.
 pub(super) async fn roster(api: &Api, setup: &SetupName, users: &[TeamUser]) -> Result<Roster, TaskError> {
     match users.is_empty() {

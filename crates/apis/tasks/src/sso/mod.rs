@@ -108,7 +108,9 @@ async fn write(api: &Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     for warning in stored.warnings(&mount) {
         plan.warn(warning);
     }
-    let applied = administrators.apply(api, plan, stored, objects).await?;
+    let mut applied = administrators.apply(api, plan, stored, objects).await?;
+    administrators::add_current_names(api, &SetupName::sso(), &mut applied.settings.settings.admin_users)
+        .await;
     Ok(SsoResult {
         report: applied.report,
         sso: applied.settings.describe(applied.status),

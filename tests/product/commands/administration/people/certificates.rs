@@ -40,6 +40,7 @@ async fn a_linked_certificate_is_locked_out_with_its_person() {
     for scope in ["", " --namespace eu"] {
         cli.succeed(&format!("api write identity/entity name=ada{scope}"));
     }
+    cli.expect("user link ada cn:adda --dry-run", 0, &["has no grants"]);
     let editor = cli.with_rules("editor", &[("*", EVERYTHING)]);
     editor.expect("user link ada cn:ada --yes", 4, &["operate"]);
     editor.expect(

@@ -96,7 +96,8 @@ async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, 
         ));
     }
     let applied = administrators.apply(api, plan, settings, objects).await?;
-    let (mut report, settings, status) = (applied.report, applied.settings, applied.status);
+    let (mut report, mut settings, status) = (applied.report, applied.settings, applied.status);
+    administrators::add_current_names(api, &SetupName::ldap(), &mut settings.admin_users).await;
     if !was_tried {
         check_directory(api, &mount, &mut report).await?;
     }
