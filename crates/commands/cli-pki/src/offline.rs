@@ -8,7 +8,7 @@ use conclave_cli_io::{CliError, output::Format, replacement::Replacement};
 use conclave_cli_tasks::report::{print_result, run_task};
 use conclave_files::{certificate::CertificateInfo, pem, text};
 use conclave_proto::tasks::{
-    TaskReport,
+    StepOutcome, TaskReport,
     pki::{CaKeyType, InstallIssuerRequest, IssuerCsrRequest, IssuerCsrResult},
 };
 use std::{
@@ -115,7 +115,17 @@ impl InstallIssuer {
                 "If the mount has no role and URLs yet: {}",
                 mount.command("setup --domain DOMAIN")
             );
-            print_result(&report, &report, format, vec![advice])
+            // A renewal also updates the default issuer.
+            let is_first = report
+                .steps
+                .iter()
+                .all(|step| step.outcome == StepOutcome::Created);
+            print_result(
+                &report,
+                &report,
+                format,
+                Vec::from_iter(is_first.then_some(advice)),
+            )
         })
         .await
     }
@@ -131,7 +141,7 @@ fn read_certificates(path: &Path) -> Result<Vec<String>, String> {
     let text = Zeroizing::new(text::decode(&bytes).map_err(|error| error.to_string())?);
     let blocks: Result<Vec<_>, _> = pem::parse_blocks(&text, &[LABEL]).into_iter().collect();
     match blocks.map_err(|error| error.to_string())?.as_slice() {
-        [] => Err("it has no certificate".to_owned()),
+        [] => Err("it has no certificate; convert PKCS #7 with `openssl pkcs7 -print_certs`".to_owned()),
         blocks => Ok(blocks.iter().map(|(_, der)| encode_pem(LABEL, der)).collect()),
     }
 }

@@ -1,6 +1,7 @@
 //! Describes a mount's health: how long its chains last, which roles cannot issue, and which URLs have no route.
 
 use crate::{
+    acme::AcmeConfig,
     authority::{
         Authority, DEFAULT_REFERENCE, Issuer, NotAfterBehavior, UrlSettings, Usage, moves::url_has_route,
     },
@@ -43,12 +44,27 @@ pub(crate) async fn describe(
         app.deadline(),
     );
     let mut description = MountDescription::default();
+    let acme = AcmeConfig::of_mount(app, mount).await?;
     let mut roles_by_issuer = BTreeMap::<String, Vec<_>>::new();
     for (name, role) in page.await?.picked {
         let issuer = authority.find_issuer(&role.issuer_ref);
         if let Some(reason) = obstacle(&role, issuer.as_ref(), now_ms) {
             let message = format!("Role {name} in {path} cannot issue {reason}");
             let advice = "Correct the role or its issuer, or delete the role if it is no longer used.";
+            description.problems.push(CertificateProblem::new(
+                CertificateProblem::ROLE,
+                &path,
+                message,
+                advice,
+            ));
+        }
+        if issuer
+            .as_ref()
+            .is_some_and(|issuer| acme.blocks_role(&name, issuer))
+        {
+            let message =
+                format!("Role {name} in {path} cannot issue through ACME, which may not use its issuer");
+            let advice = "Add the issuer, or `default`, to allowed_issuers in the mount's config/acme.";
             description.problems.push(CertificateProblem::new(
                 CertificateProblem::ROLE,
                 &path,
@@ -231,6 +247,12 @@ async fn check_urls(
             sources.push((certificate.extensions.urls.clone(), *parent, advice));
         }
     }
+    // `pki.listen` has its own port, which a load balancer may change.
+    let own_hosts = [&app.api_address, &public_address].map(|url| host(url));
+    let is_own = |url: &&String| {
+        own_origins.contains(&origin(url))
+            || (url.starts_with("http:") && host(url).is_some_and(|host| own_hosts.contains(&Some(host))))
+    };
     let mut own_urls = Vec::new();
     for (urls, ca, advice) in sources {
         let settings = UrlSettings {
@@ -238,10 +260,7 @@ async fn check_urls(
             is_templated: false,
         };
         let urls = settings.lists().into_iter().flat_map(|(_, urls)| urls);
-        own_urls.extend(
-            urls.filter(|url| own_origins.contains(&origin(url)))
-                .map(|url| (url.clone(), ca, advice)),
-        );
+        own_urls.extend(urls.filter(is_own).map(|url| (url.clone(), ca, advice)));
     }
     own_urls.truncate(CHECKED_URLS_MAX);
     for (url, ca, advice) in own_urls {
@@ -278,6 +297,10 @@ async fn check_urls(
 /// The scheme, host and port.
 fn origin(url: &str) -> String {
     url.split('/').take(3).collect::<String>().to_ascii_lowercase()
+}
+
+fn host(url: &str) -> Option<String> {
+    Some(url.parse::<hyper::Uri>().ok()?.host()?.to_ascii_lowercase())
 }
 
 fn can_issue(issuer: &Issuer) -> bool {

@@ -6,13 +6,15 @@ use super::{
 };
 use crate::{Api, TaskError, api::strings};
 use conclave_proto::{messages::ErrorCode, tasks::pki::CaKeyType};
-use conclave_x509::{Certificate, KeyUsage, Name};
+use conclave_x509::{Certificate, KeyUsage, Name, Subject};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 const INTERMEDIATE_TTL_S: u64 = 1_825 * DAY_S;
 /// An intermediate must not outlive its root, which may be created a moment earlier.
 const MARGIN_S: u64 = 3_600;
+/// How many permitted directories are tried as the subject of a role.
+const DIRECTORIES_MAX: usize = 16;
 
 /// The default issuer of a mount.
 pub(super) struct Authority {
@@ -85,6 +87,38 @@ impl Authority {
         CaKeyType::ALL
             .into_iter()
             .find(|key_type| [(name, key.bits()), (name, 0)].contains(&key_type.vault_fields()))
+    }
+
+    /// The attributes with which a role's subjects are within the chain's permitted directories. `None` if there are none.
+    pub(super) fn required_subject(&self) -> Option<Subject> {
+        let lists: Vec<Vec<Name>> = self.chain.iter().map(|ca| ca.permitted_directories()).collect();
+        let bases = lists.iter().flatten().map(|base| {
+            let Subject {
+                country,
+                province,
+                locality,
+                organization,
+                organizational_unit,
+                ..
+            } = base.to_subject();
+            Subject {
+                country,
+                province,
+                locality,
+                organization,
+                organizational_unit,
+                ..Subject::default()
+            }
+        });
+        [Subject::default()]
+            .into_iter()
+            .chain(bases.take(DIRECTORIES_MAX))
+            .find(|subject| {
+                let name = subject.to_name();
+                lists
+                    .iter()
+                    .all(|list| list.is_empty() || list.iter().any(|base| name.is_within(base)))
+            })
     }
 
     /// The CA that replaces this one, without a lifetime.

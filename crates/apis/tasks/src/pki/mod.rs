@@ -38,14 +38,15 @@ pub fn set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiRes
         let mut plan = Plan::begin(&api, request.dry_run, request.update).await?;
         let (root_mount, mount) = (plan.mount(&settings.root_mount)?, plan.mount(&settings.mount)?);
         let root = Authority::read(&api, &root_mount).await?;
-        let (root_certificate, lifetime_s) = match Authority::read(&api, &mount).await? {
+        let issuer = Authority::read(&api, &mount).await?;
+        let (root_certificate, lifetime_s) = match &issuer {
             Some(issuer) => {
-                let root = root.filter(|root| root.has_signed(&issuer));
+                let root = root.filter(|root| root.has_signed(issuer));
                 keep_authorities(
                     &mut plan,
                     &request,
                     (&root_mount, root.as_ref()),
-                    (&mount, &issuer),
+                    (&mount, issuer),
                 )?;
                 if root.is_some() {
                     plan_urls(&mut plan, &settings, &root_mount).await?;
@@ -59,7 +60,7 @@ pub fn set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiRes
             }
         };
         let mount_url = plan_urls(&mut plan, &settings, &mount).await?;
-        plan_role(&mut plan, &settings, &mount, lifetime_s).await?;
+        plan_role(&mut plan, &settings, &mount, issuer.as_ref(), lifetime_s).await?;
         let mut directory = None;
         if let Some(access) = request.acme {
             directory = Some(acme::plan_acme(&mut plan, api.facts(), &mount, &settings.role, access).await?);
@@ -225,6 +226,7 @@ async fn plan_role(
     plan: &mut Plan<'_>,
     settings: &Settings<'_>,
     mount: &Mount,
+    issuer: Option<&Authority>,
     lifetime_s: u64,
 ) -> Result<(), TaskError> {
     let (request, route) = (settings.request, format!("roles/{}", settings.role));
@@ -266,6 +268,26 @@ async fn plan_role(
         defaults["enforce_rfc5280"] = true.into();
     }
     let existing = plan.read(mount, &route).await?;
+    match issuer.filter(|_| existing.is_none()).map(Authority::required_subject) {
+        Some(Some(subject)) => {
+            let attributes = [
+                ("country", subject.country),
+                ("province", subject.province),
+                ("locality", subject.locality),
+                ("organization", subject.organization),
+                ("ou", subject.organizational_unit),
+            ];
+            for (field, values) in attributes.into_iter().filter(|(_, values)| !values.is_empty()) {
+                defaults[field] = values.into();
+            }
+        }
+        Some(None) => plan.warn(
+            "The CA's name constraints permit no subject that this role can have. Request only alternative names, or use \
+             sign-verbatim."
+                .to_owned(),
+        ),
+        None => {}
+    }
     if let Some(role) = &existing {
         let limit_s = request.max_ttl_s.or(role["max_ttl"].as_u64()).unwrap_or(0);
         // Only `update` adds it to a role of an earlier setup, so that a plain repetition stays free of conflicts.

@@ -242,11 +242,11 @@ fn verified_chain(pem: &str, known: &[Certificate]) -> Result<Vec<Certificate>, 
             .max_by_key(|parent| parent.not_after)
         {
             Some(parent) => ca = parent,
+            None if ca.signature_algorithm.is_none() => {
+                break "has an unsupported signature, such as one with SHA-1".to_owned();
+            }
             None => {
-                break format!(
-                    "needs that of its signer, \"{}\", and a better hash than SHA-1",
-                    ca.issuer
-                );
+                break format!("needs that of its signer, \"{}\"", ca.issuer);
             }
         }
     };

@@ -5,14 +5,14 @@ use crate::{
     roles::{self, FoundRole},
     scope::Scope,
 };
-use conclave_api::ApiResponse;
+use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{
     apply::CLUSTER_SETTINGS,
     model::Action::{Info, Put},
 };
 use conclave_connector::{AddressPolicy, Resolver};
-use conclave_service::operations::OperationError;
+use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
 use conclave_vault::{
     body::Body,
@@ -23,10 +23,7 @@ use conclave_vault::{
         Fields, Kind, Table,
         codec::{Codec, Flag, Millis, Text, Texts},
     },
-    logins::{
-        names::{is_valid_name, record_name},
-        networks, records,
-    },
+    logins::{names::is_valid_name, networks, records},
     routes::RouteSpec,
     setting,
 };
@@ -45,7 +42,7 @@ const NAMES_MAX: usize = 1_024;
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct AcmeConfig {
+pub(crate) struct AcmeConfig {
     pub(super) is_enabled: bool,
     allowed_issuers: Vec<String>,
     allowed_roles: Vec<String>,
@@ -159,12 +156,16 @@ impl Record for AcmeConfig {
 impl AcmeConfig {
     /// The configuration in this node's applied state.
     pub(super) async fn local<B: Sync>(call: &Call<B>) -> Result<Arc<Self>, OperationError> {
+        Self::of_mount(&call.app, &call.address.mounted).await
+    }
+
+    pub(crate) async fn of_mount(app: &AppState, mount: &LocatedMount) -> Result<Arc<Self>, OperationError> {
         let (registry, name) = (
-            call.app.operations.registry(),
-            record_name(&call.address, RECORD_NAME),
+            app.operations.registry(),
+            format!("{}/{RECORD_NAME}", mount.mount.accessor),
         );
         let lookup = registry
-            .lookup::<Self>(call.namespace_path(), &name, call.deadline())
+            .lookup::<Self>(&mount.namespace.home, &name, app.deadline())
             .await?;
         Ok(lookup.record.unwrap_or_default())
     }
@@ -203,6 +204,13 @@ impl AcmeConfig {
             Arc::make_mut(&mut self).binding_policy = BindingPolicy::Optional;
         }
         self
+    }
+
+    /// Whether the settings name a role, but exclude its issuer.
+    pub(crate) fn blocks_role(&self, name: &str, issuer: &Issuer) -> bool {
+        let is_named =
+            self.default_role() == Some(name) || self.allowed_roles.iter().any(|role| role == name);
+        self.is_enabled && is_named && !self.allows_issuer(&issuer.authority, &issuer.id)
     }
 
     pub(super) fn allows_issuer(&self, authority: &Authority, issuer_id: &str) -> bool {

@@ -24,7 +24,7 @@ mod request;
 mod response;
 mod stored;
 
-pub(crate) use config::excludes_issuer;
+pub(crate) use config::{AcmeConfig, excludes_issuer};
 
 use conclave_acme::{Problem, REQUEST_LIMIT_BYTES};
 use conclave_api::ApiResponse;

@@ -2,7 +2,7 @@
 
 use crate::{
     authority::{Issuer, NotAfterBehavior},
-    roles::Role,
+    roles::{BACKDATING_MS, Role},
     signing::ms_to_seconds,
 };
 use conclave_vault::{
@@ -94,7 +94,9 @@ impl Lifetime {
             )));
         }
         let (not_before, earliest) = (now - self.backdating_s, issuer.certificate.not_before);
-        if not_before + CLOCK_SKEW_S < earliest {
+        // A CA that OpenSSL has just signed is not backdated, so the default backdating yields to it.
+        let yielded_s = self.backdating_s.min(ms_to_seconds(BACKDATING_MS));
+        if not_before + yielded_s + CLOCK_SKEW_S < earliest {
             return Err(invalid(format!(
                 "notBefore before signer's notBefore: the issuer is valid from {}, and the role's not_before_duration \
                  backdates the certificate to {}",

@@ -22,7 +22,7 @@ pub(crate) use management::routes;
 pub(crate) use name_rules::NameRules;
 pub(crate) use profile::enforce_rfc5280;
 pub(crate) use role::{Role, Usages};
-pub(crate) use settings::{DEFAULT_KEY_USAGE, List, RoleSettings};
+pub(crate) use settings::{BACKDATING_MS, DEFAULT_KEY_USAGE, List, RoleSettings};
 
 use crate::scope::Scope;
 use conclave_cluster::command::Precondition;

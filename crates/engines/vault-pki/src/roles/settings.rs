@@ -74,7 +74,7 @@ pub(super) const CN_VALIDATIONS: [&str; 2] = ["email", "hostname"];
 pub(super) const ANY_KEY_TYPE: &str = "any";
 pub(super) const SERIAL_FROM_BOTH: &str = "json-csr";
 pub(super) const SERIAL_FROM_FIELD: &str = "json";
-pub(super) const BACKDATING_MS: u64 = 30_000;
+pub(crate) const BACKDATING_MS: u64 = 30_000;
 
 pub(super) fn texts(texts: &[&str]) -> Vec<String> {
     texts.iter().map(|text| (*text).to_owned()).collect()

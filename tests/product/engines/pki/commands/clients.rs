@@ -82,7 +82,7 @@ async fn an_offline_root_signs_and_renews_an_intermediate() {
     openssl(
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=Root -days 999 -keyout root.key -out root.pem",
     );
-    let limits = "basicConstraints=critical,CA:TRUE,pathlen:0\nextendedKeyUsage=serverAuth\nnameConstraints=critical,permitted;DNS:a.test";
+    let limits = "basicConstraints=critical,CA:TRUE,pathlen:0\nextendedKeyUsage=serverAuth\nnameConstraints=critical,permitted;DNS:a.test,permitted;dirName:base\n[base]\nO=Example";
     for (name, content) in [
         ("limited.cnf", limits),
         ("wide.cnf", "basicConstraints=critical,CA:TRUE"),

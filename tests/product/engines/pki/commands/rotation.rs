@@ -26,7 +26,19 @@ async fn renewals_keep_every_restriction_through_two_root_rotations() {
 
     fixture.run("mount move pki-root top --yes");
     call(root, "roles/pinned", json!({"issuer_ref": first})).await;
-    assert_contains(&fixture.run("pki renew-issuer"), "Roles that keep using");
+    call(
+        root,
+        "config/acme",
+        json!({"enabled": true, "allowed_roles": "default", "allowed_issuers": first}),
+    )
+    .await;
+    let printed = fixture.run("pki renew-issuer");
+    assert_contains(&printed, "Roles that keep using");
+    assert_contains(&printed, "ACME rejects the new issuer");
+    assert_contains(
+        &format!("{:?}", fixture.output(None, "doctor --json")),
+        "cannot issue through ACME",
+    );
     let renew = "pki renew-issuer --root-mount top --intermediate-name G2";
     for (name, excluded) in [("Root 2", "secret.team.example.com"), ("Root 3", "")] {
         let body =
