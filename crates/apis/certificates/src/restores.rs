@@ -121,6 +121,11 @@ fn objection(number: u64, restores_us: &[u64], records: &ListRecords) -> Option<
             "this cluster published that list after the restore or recovery at {time}; import the last one from before it"
         ));
     }
+    if number == 0 {
+        return Some(format!(
+            "this mount did not publish that list; import its last one from before {time}"
+        ));
+    }
     let known_number = records.number_before_restore();
     (restores_us.len() == 1 && number < known_number).then(|| {
         format!("list {known_number} was published after that one; import the last one from before {time}")

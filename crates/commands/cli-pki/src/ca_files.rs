@@ -113,7 +113,7 @@ impl Reader<'_> {
         if text::is_pkcs12(&bytes) {
             return self.add_pkcs12(&bytes);
         }
-        if bytes.first() != Some(&0x30) {
+        if bytes.first() != Some(&0x30) || str::from_utf8(&bytes).is_ok() {
             return self.add_pem(&Zeroizing::new(text::decode(&bytes)?));
         }
         if EncryptedPrivateKeyInfoRef::try_from(&bytes[..]).is_ok() {

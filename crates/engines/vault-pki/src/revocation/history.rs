@@ -82,11 +82,23 @@ pub(super) fn is_recorded(app: &AppState) -> bool {
     app.cluster.state_machine_version() >= CLUSTER_SETTINGS
 }
 
-/// Whether the mount itself can have published a CRL, which then says nothing about the time before. Its numbers are times in µs.
+/// When a CRL was published, if its number is that time in µs, as in a mount's own.
+fn published_ms(crl: &Crl) -> Option<u64> {
+    Some(crl.number? / 1_000).filter(|time_ms| time_ms.abs_diff(seconds_to_ms(crl.this_update)) < 60_000)
+}
+
+/// Whether the mount itself can have published a CRL, which then says nothing about the time before.
 pub(super) fn is_own(crl: &Crl, issuer: &Issuer) -> bool {
-    let published_ms = crl.number.unwrap_or(0) / 1_000;
-    published_ms.abs_diff(seconds_to_ms(crl.this_update)) < 60_000
-        && issuer.key().is_some_and(|key| published_ms >= key.created_ms)
+    issuer
+        .key()
+        .is_some_and(|key| published_ms(crl) >= Some(key.created_ms))
+}
+
+/// Whether another program published a CRL before the CA's import, so that it says nothing about a restore.
+pub(super) fn precedes_import(crl: &Crl, issuer: &Issuer) -> bool {
+    is_imported(issuer)
+        && published_ms(crl).is_none()
+        && crl.this_update < ms_to_seconds(lists::created_ms(issuer))
 }
 
 /// Records that the earlier revocations of these issuers are known. That can precede the import of their keys. The request

@@ -160,6 +160,8 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     if number_prefix > 0 {
         call.require_version(CLUSTER_SETTINGS).await?;
     }
+    let is_withheld = store.snapshot().await?.is_withheld(&spec)?;
+    let number = number.filter(|_| !is_withheld || !history::precedes_import(&crl, &issuer));
     let import = store
         .import_list(scope.caller, &spec, number, revocations)
         .await?;

@@ -44,7 +44,7 @@ echo 7000000000000000000000010000000000000005 > number
 openssl ca -config ca.conf -revoke revoked.pem
 openssl ca -config ca.conf -gencrl -out ca.crl
 echo 01 > number
-openssl ca -config ca.conf -gencrl -crlexts partial -cert root.pem -keyfile root.key -out partial.crl
+openssl ca -config ca.conf -gencrl -crl_lastupdate 20200101000000Z -crlexts partial -cert root.pem -keyfile root.key -out partial.crl
 openssl crl -in ca.crl -outform der -out crl.der
 openssl x509 -in ca.pem -outform der -out ca.der
 openssl ec -in ca.key -outform der -out key.der
@@ -60,7 +60,7 @@ openssl ocsp -issuer ca.pem -cert valid.pem -cert revoked.pem -no_nonce -reqout 
 
 #[tokio::test]
 async fn a_ca_of_openssl_is_imported_from_every_format_with_its_revocations() {
-    let fixture = Fixture::start().await;
+    let mut fixture = Fixture::start().await;
     fixture.run_script(CREATE_CA);
     for (arguments, code, message) in [
         ("ca.pem ca.key", 2, "--nothing-revoked"),
@@ -132,4 +132,19 @@ async fn a_ca_of_openssl_is_imported_from_every_format_with_its_revocations() {
     for line in ["Response verify OK", "valid.pem: good", "revoked.pem: revoked"] {
         assert_contains(&printed, line);
     }
+
+    fixture.cluster.kill(0).await;
+    fixture.run(&format!(
+        "cluster recover --yes --config {}",
+        fixture.cluster.node(0).config.display()
+    ));
+    fixture.cluster.restart(0).await;
+    for file in ["ca.crl", "partial.crl"] {
+        fixture.fail(
+            &format!("pki revocation settle {file}"),
+            1,
+            "this mount did not publish that list",
+        );
+    }
+    fixture.run("pki revocation settle new.crl");
 }
