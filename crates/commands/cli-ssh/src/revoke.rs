@@ -144,6 +144,9 @@ impl Revoke {
         }
         result["mounts"] = json!(paths);
         let serial = result["serial_number"].as_str().unwrap_or_default();
+        // Digits alone would be read as decimal, and `--serial` would reject them.
+        let is_ambiguous = self.file.is_some() && serial.parse::<u64>().is_ok_and(|number| number > 9);
+        let serial = format!("{}{serial}", if is_ambiguous { "0x" } else { "" });
         format.print(&result, || match paths == [selected.route("")] {
             true => format!("The certificate {serial} is revoked."),
             false => format!("The certificate {serial} is revoked in {}.", paths.join(" and ")),
