@@ -48,7 +48,7 @@ impl IssuerSpec {
     pub(crate) fn explain(&self, item: &ExpiringIssuer, now_ms: u64) -> CertificateProblem {
         let mut message = format!("An issuer needs a successor: {item}");
         let mut advice = format!(
-            "{} replaces an intermediate.",
+            "{} replaces an intermediate; below an offline root, use `request-issuer`.",
             mount_command("pki", "renew-issuer", &item.mount)
         );
         if item.revoked_in.is_none() {

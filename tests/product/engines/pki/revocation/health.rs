@@ -97,6 +97,7 @@ async fn chains_roles_and_urls_are_reported_until_they_are_corrected() {
         ("https://ca.test/v1/healthy/crl", true),
         // The node has no `pki.listen`.
         ("http://ca.test/v1/pki/crl", true),
+        ("http://127.0.0.1/v1/gone/crl", true),
         ("http://mirror.test/v1/gone/crl", false),
         ("https://ca.test/v1/pki/crl", false),
     ] {
