@@ -1,8 +1,9 @@
 //! What happens to the cluster in every theme: crashes, the passing of time, and restores.
 
-use crate::conclave::{Conclave, block_on};
+use crate::conclave::{Conclave, Response, block_on};
+use conclave_fault_layer::FaultLayer;
 use conclave_testkit::BINARY;
-use std::fs;
+use std::{fs, process::Command};
 
 impl Conclave {
     pub(crate) fn crash(&mut self, node: usize) {
@@ -34,14 +35,14 @@ impl Conclave {
         block_on(self.cluster.kill(0));
         let node = self.cluster.node(0);
         fs::remove_dir_all(&node.data_dir).expect("the data is removed");
-        self.tool(
-            *BINARY,
-            &format!(
-                "restore {file} --keep-credentials --config {}",
-                node.config.display()
-            ),
-        )
-        .expect();
+        // The command runs on the node's host, so it has the node's clock.
+        let layer = FaultLayer::new(node.config.parent().expect("the node's directory"));
+        layer.set_clock_offset_ms(i64::from(self.clock_offset_s) * 1_000);
+        let mut command = Command::new(*BINARY);
+        command
+            .args(["restore", file, "--keep-credentials", "--config"])
+            .arg(&node.config);
+        Response::of(command.envs(layer.environment()).current_dir(self.cluster.path())).expect();
         self.note(format!("{file} is restored with --keep-credentials"));
         block_on(self.cluster.restart(0));
         self.reconnect();

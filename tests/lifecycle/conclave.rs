@@ -8,7 +8,6 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{
     cell::RefCell,
-    ffi::OsStr,
     fs,
     os::unix::fs::PermissionsExt,
     process::{Command, Stdio},
@@ -106,7 +105,7 @@ impl Conclave {
     }
 
     /// Runs a program in the cluster's directory. Two spaces enclose an empty argument.
-    pub(crate) fn tool(&self, program: impl AsRef<OsStr>, arguments: &str) -> Response {
+    pub(crate) fn tool(&self, program: &str, arguments: &str) -> Response {
         let mut command = Command::new(program);
         command
             .args(arguments.split(' '))
@@ -179,7 +178,7 @@ impl Conclave {
 }
 
 impl Response {
-    fn of(command: &mut Command) -> Self {
+    pub(crate) fn of(command: &mut Command) -> Self {
         let output = command.output().expect("the program runs");
         Self {
             is_success: output.status.success(),

@@ -40,10 +40,18 @@ pub(super) fn check(site: &Site, verification: &Verification<'_>, verdicts: &mut
             Value::Null,
         )
         .expect();
-    let mut warnings = items(&status["expiring_issuers"])
+    let warnings = items(&status["expiring_issuers"])
         .iter()
         .chain(items(&status["problems"]));
-    match warnings.find(|warning| warning["mount"] == format!("{mount}/")) {
+    let (imports, others): (Vec<_>, Vec<_>) = warnings
+        .filter(|warning| warning["mount"] == format!("{mount}/"))
+        .partition(|warning| warning["kind"] == "import");
+    verdicts.require(
+        imports.is_empty() == authority.withheld_crl.is_none(),
+        "the warning about an imported CA's CRL is missing or stale",
+        || format!("{mount}: {status}"),
+    );
+    match others.first() {
         Some(warning) => verdicts.require(authority.has_defect, "no step explains a warning", || {
             warning.to_string()
         }),
