@@ -277,7 +277,10 @@ async fn edits_block_no_removal_of_administrators(fixture: &Fixture, issuer: &Is
         issuer.log_in(fixture, "lee", &[]).await,
     );
     fixture
-        .run("sso setup --admin-group platform --admin-group ops --admin-user lee@example.org")
+        .run(&format!(
+            "sso setup --admin-group platform --admin-group ops --admin-user {}",
+            entity_id(&lee).await
+        ))
         .await;
     fixture
         .run(&format!("api write {role} role_type=oidc token_ttl=600"))
