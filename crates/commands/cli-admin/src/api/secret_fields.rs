@@ -39,19 +39,19 @@ const ENGINE_SETTINGS: [&str; 10] = [
 
 /// The segments with which the routes of PKI and SSH mounts begin.
 const CA_ROUTES: &str =
-    "acme config intermediate issue issuer issuers key keys revoke roles root sign sign-verbatim";
+    "acme config crl intermediate issue issuer issuers key keys krl revoke roles root sign sign-verbatim";
 /// The settings of those routes, and the prefixes of further ones.
 const CA_SETTINGS: &str = "add_basic_constraints aia_path algorithm_signer alt_names auto_rebuild auto_rebuild_grace_period \
     basic_constraints_valid_for_non_ca cert_type challenge_excluded_ip_ranges challenge_permitted_ip_ranges \
     client_flag cn_validations code_signing_flag common_name country crl_distribution_points default \
     default_critical_options default_directory_policy default_extensions default_extensions_template \
     default_follows_latest_issuer default_user default_user_template delta_crl_distribution_points \
-    delta_rebuild_interval disable dns_resolver eab_policy email_protection_flag enable_aia_url_templating \
-    enable_delta enable_templating enabled enforce_hostnames enforce_leaf_not_after_behavior \
-    exclude_cn_from_sans expiry ext_key_usage ext_key_usage_oids format generate_lease generate_signing_key \
+    delta_rebuild_interval disable dns_resolver eab_exempt_roles eab_policy eab_required_roles email_protection_flag enable_aia_url_templating \
+    enable_delta enable_templating enabled enforce_hostnames enforce_leaf_not_after_behavior enforce_rfc5280 \
+    exclude_cn_from_sans expiry expiry_warning ext_key_usage ext_key_usage_oids format generate_lease generate_signing_key \
     ip_sans issuer_id issuer_name issuer_ref issuing_certificates key_bits key_id_format key_name key_ref \
     key_type key_usage leaf_not_after_behavior locality manual_chain max_crl_entries max_path_length max_ttl \
-    no_store not_after not_before_duration ocsp_disable ocsp_expiry ocsp_servers organization other_sans ou \
+    no_store not_after not_before_duration ocsp_disable ocsp_expiry ocsp_servers only organization other_sans ou \
     path policy_identifiers postal_code private_key_format province remove_roots_from_chain require_cn \
     revocation_signature_algorithm serial_number serial_number_source server_flag set_default signature_bits \
     status street_address ttl uri_sans usage use_csr_common_name use_csr_sans use_csr_values use_pss \
