@@ -10,7 +10,6 @@ use crate::{
     store::Work,
 };
 use conclave_cluster::model::{LeaseId, NameHmac};
-use conclave_proto::identity::AuditIdentity;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, HashMap, HashSet},
@@ -101,8 +100,8 @@ impl Successors {
         {
             return Ok(None);
         }
-        // CAs and imported certificates have no role, and a token that no login is behind has only its accessor.
-        if certificate.role.is_none() || AuditIdentity::accessor_of(&requester.name).is_some() {
+        // CAs and imported certificates have no role, and a token that no login is behind identifies no host.
+        if certificate.role.is_none() || requester.name.starts_with("token:") {
             return Ok(Some(ANY_REQUESTER));
         }
         // The entity tells apart roles of one name in two auth mounts.
