@@ -282,7 +282,7 @@ async fn a_deleted_issuer_stays_out_after_a_restore() {
     let next = call(&root, "issuers/import/next", json!({"key_type": "ed25519"})).await;
     let backup = cluster.path().join("ssh.backup").display().to_string();
     cluster.succeed(&["backup", "-o", &backup]);
-    root.delete("ssh/issuer/default").await.expect(204);
+    root.delete("ssh/issuer/default").await.expect(200);
     assert_eq!(inventory(&root, "", "state").await, ["revoked"]);
     let exposure = cluster.run(&["report", "exposure", &accessor]);
     assert!(
