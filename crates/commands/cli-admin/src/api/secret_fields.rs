@@ -52,7 +52,7 @@ const CA_SETTINGS: &str = "add_basic_constraints aia_path algorithm_signer alt_n
     ip_sans issuer_id issuer_name issuer_ref issuing_certificates key_bits key_id_format key_name key_ref \
     key_type key_usage leaf_not_after_behavior locality manual_chain max_crl_entries max_path_length max_ttl \
     no_store not_after not_before_duration ocsp_disable ocsp_expiry ocsp_servers only organization other_sans ou \
-    path policy_identifiers postal_code private_key_format province remove_roots_from_chain require_cn \
+    path policy_identifiers postal_code private_key_format province remove_roots_from_chain renews require_cn \
     revocation_signature_algorithm serial_number serial_number_source server_flag set_default signature_bits \
     status street_address ttl uri_sans usage use_csr_common_name use_csr_sans use_csr_values use_pss \
     user_ids valid_principals";
