@@ -8,6 +8,7 @@ use conclave_proto::tasks::effective::{
 use conclave_proto::tasks::{Access, AccessLevel};
 use conclave_vault_client::{Reason, VaultRequest};
 use serde_json::json;
+use std::io::{self, IsTerminal};
 
 pub(crate) const WIDENS: &str = "widens access, because a rule that restricts it no longer applies";
 const NAMES_MAX: usize = 20;
@@ -47,9 +48,12 @@ pub fn warn_of_widening(session: &VaultSession, changes: Option<&AccessChanges>)
     }
 }
 
-/// Prints gains and losses for a command whose standard output is fixed.
+/// Prints gains and losses on a terminal, for a command whose output in scripts must stay as released.
 pub fn note_changes(changes: &AccessChanges, format: Format) {
-    if format == Format::Text && !(changes.changes.is_empty() && changes.unknown.is_empty()) {
+    if format == Format::Text
+        && io::stderr().is_terminal()
+        && !(changes.changes.is_empty() && changes.unknown.is_empty())
+    {
         print_stderr(&changes_text(Some(changes), false));
     }
 }

@@ -179,10 +179,13 @@ async fn shown_access_and_changes_come_from_the_merged_policies() {
     let output = fixture.run("group delete apps --yes").await;
     assert_eq!(output.matches("widens access").count(), 1, "{output}");
     issuer.log_in(&fixture, "bob", &["orders"]).await;
-    let output = fixture
-        .run("group create orders --external orders --auth-mount oidc --policy extra")
+    let report = fixture
+        .json("group create orders --external orders --auth-mount oidc --policy extra")
         .await;
-    assert_contains(&output, "bob@example.org gained:");
+    assert_eq!(
+        operations(&change_of(&report, "bob@example.org")["gains"], "eu/kv//web/"),
+        "read"
+    );
     let report = fixture.json("policy delete extra --yes").await;
     assert_eq!(
         operations(&change_of(&report, "bob@example.org")["loses"], "eu/kv//web/"),
