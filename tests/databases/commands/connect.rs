@@ -126,7 +126,7 @@ fn a_lease_ends_with_the_last_team_that_grants_it(cluster: &TestCluster, root: &
     let obtain = || printed_json(command(cluster, token, &format!("api read {path}")));
     let lease = obtain();
     let id = text(&lease["lease_id"]);
-    printed(cli("team update a --user kim --until 10m"));
+    printed(cli("team update a --user kim --until 3m"));
     let lookup = printed_json(cli(&format!("api write sys/leases/lookup lease_id={id}")));
     let renewal = printed_json(cli(&format!("api write sys/leases/renew lease_id={id}")));
     for ttl in [
@@ -134,10 +134,7 @@ fn a_lease_ends_with_the_last_team_that_grants_it(cluster: &TestCluster, root: &
         &renewal["lease_duration"],
         &obtain()["lease_duration"],
     ] {
-        assert!(
-            ttl.as_u64().is_some_and(|ttl| (300..=605).contains(&ttl)),
-            "{ttl}"
-        );
+        assert!(ttl.as_u64().is_some_and(|ttl| (60..=185).contains(&ttl)), "{ttl}");
     }
     printed(cli("team delete a --yes"));
 
