@@ -142,7 +142,7 @@ fn a_lease_ends_with_the_last_team_that_grants_it(cluster: &TestCluster, root: &
     printed(cli("team create a --read web/ --user kim"));
     printed(cli(&format!("team create b --use {path} --user kim")));
     let lease = obtain();
-    printed(cli("api delete identity/group/name/team-b"));
+    printed(cli("api delete identity/group/name/team-b --yes"));
     assert!(
         printed_json(cli("team update a"))["warnings"]
             .to_string()
