@@ -111,12 +111,12 @@ fn check_names(
     if constraints.is_empty() {
         return Ok(());
     }
-    // Old clients would use the common name, to which constraints do not apply.
+    // Old clients would use a leaf's common name, to which constraints do not apply.
     let has_alt_names = new
         .raw_extensions
         .iter()
         .any(|extension| extension.oid == Oid::SUBJECT_ALT_NAME);
-    if !has_alt_names && is_host_name(&new.subject.common_name()) {
+    if !has_alt_names && !new.is_ca() && is_host_name(&new.subject.common_name()) {
         return Err(
             "it has name constraints, so a common name that can be a host name needs a SAN extension".into(),
         );

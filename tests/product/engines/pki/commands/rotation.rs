@@ -39,7 +39,7 @@ async fn renewals_keep_every_restriction_through_two_root_rotations() {
         &format!("{:?}", fixture.output(None, "doctor --json")),
         "cannot issue through ACME",
     );
-    let renew = "pki renew-issuer --root-mount top --intermediate-name Team/G2";
+    let renew = "pki renew-issuer --root-mount top --intermediate-name G2";
     for (name, excluded) in [("Root 2", "secret.team.example.com"), ("Root 3", "")] {
         let body =
             json!({"common_name": name, "key_type": "ec", "ttl": "80000h", "excluded_dns_domains": excluded});
@@ -56,7 +56,7 @@ async fn renewals_keep_every_restriction_through_two_root_rotations() {
         let issuer = read(root, "issuer/default").await;
         let certificate = der(text(&issuer["certificate"]));
         assert_eq!(parse(&certificate).issuer().to_string(), format!("CN={name}"));
-        assert_eq!(parse(&certificate).subject().to_string(), "O=Team, CN=Team/G2");
+        assert_eq!(parse(&certificate).subject().to_string(), "O=Team, CN=G2");
         assert_eq!(
             issuer["crl_distribution_points"],
             crl_url(text(&issuer["issuer_id"]))
