@@ -221,7 +221,7 @@ test("a role that outlives its issuer, an imported CA and an ACME binding key ar
   await visit(page, `/reports/exposure?identity=${accessor}`);
   await expect(rows(page, "ACME")).toHaveText([/ACME binding key.*Still valid/]);
   await expectAccessible(page);
-  await cluster.shell(await rows(page, "ACME").locator(".cli code").innerText());
+  await cluster.shell(`${await rows(page, "ACME").locator(".cli code").innerText()} --yes`);
   await page.reload();
   await expect(rows(page, "ACME")).toHaveText([/Revoked/]);
   for (const path of ["source", "imported"]) await cluster.vault(`sys/mounts/${path}`, undefined, { method: "DELETE" });

@@ -171,7 +171,7 @@ test("single sign-on is set up with a directory, tested, changed and removed", a
   await expect(page.getByRole("main")).toContainText(/The login works.*alice.*dev.*AdministratorYes/s);
   await expectAccessible(page);
   await click(page, "Change");
-  await field(page, "administrator 1").fill("alice");
+  await page.getByRole("group", { name: "Named administrators" }).getByRole("combobox").fill("alice");
   await button(page, "Review").click();
   await button(page, "Save changes").click();
   await expect(button(page, "Test login")).toBeVisible();
