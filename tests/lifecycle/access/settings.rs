@@ -5,9 +5,9 @@ use crate::{
         company::Account,
         probes::{DATABASE_ROLE, PKI_ROLE},
     },
-    conclave::{items, text},
+    conclave::{Conclave, items, text},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// All settings, such as `read secret/web/`, `use pki/issue/default`, `user ID` and `group ldap/red`, and the line `exists`.
 pub(crate) fn lines(owner: &Value) -> Vec<String> {
@@ -71,4 +71,12 @@ pub(crate) fn named_member<'a>(team: &'a Value, entity: &str) -> Option<&'a Valu
         .iter()
         .chain(items(&team["other_members"]))
         .find(|user| user["id"] == entity)
+}
+
+/// Settings whose mount was missing at their last change are shown as not in effect.
+pub(crate) fn is_incomplete(conclave: &Conclave, noun: &str, name: &str) -> bool {
+    let shown = conclave
+        .task(&format!("{noun}s/show"), json!({"name": name}))
+        .json;
+    shown.get("app").unwrap_or(&shown)["state"] == "incomplete"
 }

@@ -34,9 +34,16 @@ pub(super) fn check(evidence: &Evidence<'_>, verdicts: &mut Verdicts) {
     {
         let is_meant = outcome.holders.contains(&difference.credential.holder)
             && difference.target.starts_with(&outcome.targets);
-        verdicts.require(is_meant, &format!("\"{step}\" changes other access"), || {
-            difference.describe()
+        let is_completion = outcome.completed.as_ref().is_some_and(|(holders, paths)| {
+            difference.is_gain
+                && holders.contains(&difference.credential.holder)
+                && paths.iter().any(|path| difference.target.starts_with(path))
         });
+        verdicts.require(
+            is_meant || is_completion,
+            &format!("\"{step}\" changes other access"),
+            || difference.describe(),
+        );
         // A token that ends is not a change of permissions.
         if let Some(announcement) =
             announcement.filter(|_| evidence.after.abilities.contains_key(&difference.index))

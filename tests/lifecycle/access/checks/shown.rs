@@ -132,19 +132,11 @@ fn check_levels(
             ),
         }
     }
-    // Settings whose mount was missing at their last change are shown as not in effect.
     let is_incomplete = || {
         items(&view["policies"])
             .iter()
             .filter_map(|policy| text(&policy["name"]).split_once('-'))
-            .any(|(noun, name)| {
-                let shown = evidence
-                    .company
-                    .conclave
-                    .task(&format!("{noun}s/show"), json!({"name": name}))
-                    .json;
-                shown.get("app").unwrap_or(&shown)["state"] == "incomplete"
-            })
+            .any(|(noun, name)| settings::is_incomplete(&evidence.company.conclave, noun, name))
     };
     // A stale group is shown as one that only restricts.
     let has_stale_groups = || {

@@ -85,11 +85,15 @@ impl Owner {
     }
 
     fn change(&self, company: &Company, options: &str) -> Outcome {
-        Outcome::of(
-            company
-                .conclave
-                .run(&format!("{} change {} {options}", self.noun, self.name)),
-        )
+        let completed = settings::is_incomplete(&company.conclave, self.noun, &self.name).then(|| {
+            let paths = settings::grants(&self.settings).into_iter().map(|(_, path)| path);
+            (self.holders(company), paths.collect())
+        });
+        let line = format!("{} change {} {options}", self.noun, self.name);
+        Outcome {
+            completed,
+            ..Outcome::of(company.conclave.run(&line))
+        }
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct Outcome {
     /// The holders whose access it is meant to change, and the prefix of the targets.
     pub holders: BTreeSet<String>,
     pub targets: String,
+    /// The holders and paths of settings that were shown as incomplete, which any change puts into effect.
+    pub completed: Option<(Vec<String>, Vec<String>)>,
     pub effect: Option<Effect>,
     /// Whether it takes access away from a team or an application.
     pub is_removal: bool,
