@@ -2,10 +2,9 @@
 
 use conclave_api::AppState;
 use conclave_certificates::ChainCheck;
-use conclave_cluster::{command::Precondition, model::SecretId};
 use conclave_identity::{
     Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, CallerAuthError, CertificateCheck,
-    ConnectionIdentity, PreconditionGranularity,
+    ConnectionIdentity, PreconditionGranularity, UNCHECKED,
 };
 use conclave_server::Tls;
 use conclave_service::operations::OperationError;
@@ -21,11 +20,6 @@ use tokio::time::{Instant, timeout_at};
 const UNRELATED_TTL: Duration = Duration::from_secs(1);
 /// How long its request then waits for the CAs of the mounts.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(250);
-/// It never holds, so the request's authorizer runs before the request has any effect.
-const UNCHECKED: Precondition = Precondition::Unchanged {
-    secret: SecretId([0; 16]),
-    revision: 0,
-};
 
 pub(super) struct ClientRevocations {
     /// It owns this check.

@@ -42,7 +42,7 @@ pub use authz_preconditions::{
 pub use caller::{ApiKind, Caller};
 pub use cert_roles::{CHAIN_MAX, CertRoleLookup, RoleTrustStore, check_validity_and_usage, is_ca};
 pub use certificate::ClientCertificate;
-pub use certificate_check::CertificateCheck;
+pub use certificate_check::{CertificateCheck, UNCHECKED};
 pub use client_verifier::ClientVerifier;
 pub use crud::{CrudConfigError, CrudSettings, Provider};
 pub use decision::{Decision, Effect};

@@ -5,7 +5,7 @@ mod health;
 mod inventory;
 mod ocsp;
 mod ssh;
-mod usage;
+mod transit;
 
 use super::{
     site::Site,
@@ -29,7 +29,7 @@ const CHECKS: [(&str, Check); 8] = [
     ("inventory", Check::Authority(inventory::check)),
     ("health", Check::Authority(health::check)),
     ("ssh", Check::Site(Scope::Ssh, ssh::check)),
-    ("usage", Check::Site(Scope::Transit, usage::check)),
+    ("usage", Check::Site(Scope::Transit, transit::check)),
 ];
 
 pub(super) fn names() -> Vec<&'static str> {

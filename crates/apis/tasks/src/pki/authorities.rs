@@ -89,7 +89,7 @@ impl Authority {
             .find(|key_type| [(name, key.bits()), (name, 0)].contains(&key_type.vault_fields()))
     }
 
-    /// The attributes with which a role's subjects are within the chain's permitted directories. `None` if there are none.
+    /// The attributes with which a role's subjects are within the chain's permitted directories. `None` if no role can comply.
     pub(super) fn required_subject(&self) -> Option<Subject> {
         let lists: Vec<Vec<Name>> = self.chain.iter().map(|ca| ca.permitted_directories()).collect();
         let bases = lists.iter().flatten().map(|base| {

@@ -5,10 +5,10 @@
 
 use super::entity::{self, DIRECTORY, Entity, EntityKey};
 use conclave_catalog::registry::{Draft, Record};
-use conclave_cluster::{apply::CLUSTER_SETTINGS, command::Precondition, model::SecretId, node::Cluster};
+use conclave_cluster::{apply::CLUSTER_SETTINGS, node::Cluster};
 use conclave_identity::{
     Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, CallerAuthError, CertificateCheck,
-    ConnectionIdentity, PreconditionGranularity,
+    ConnectionIdentity, PreconditionGranularity, UNCHECKED,
 };
 use conclave_service::operations::{OperationError, Operations};
 use conclave_types::{cache::BoundedCache, grants::Principal, name::NamespacePath, plaintext};
@@ -21,11 +21,6 @@ use zeroize::Zeroizing;
 const CACHE_BYTES_MAX: usize = 4 << 20;
 /// How long a denial waits for a read barrier, in case another node has just enabled the entity.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
-/// It never holds, so a request that a sealed node admitted is checked before it has any effect.
-const UNCHECKED: Precondition = Precondition::Unchanged {
-    secret: SecretId([0; 16]),
-    revision: 0,
-};
 
 /// The check of linked certificates.
 pub struct LinkedCertificates {
