@@ -31,7 +31,7 @@ const ISSUED_PER_REQUEST: usize = 100;
 #[command(group(ArgGroup::new("history").required(true)))]
 pub struct Import {
     /// The issuer's name in the mount
-    #[arg(value_parser = parse_name)]
+    #[arg(value_parser = parse_issuer_name)]
     name: String,
     /// Its key, its certificate, its parents and what it has issued, in PEM, DER or PKCS #12
     #[arg(required = true, value_name = "FILE")]
@@ -279,7 +279,7 @@ fn warn_about_gaps(ca: &CaFiles, format: Format) {
     }
 }
 
-fn parse_name(name: &str) -> Result<String, &'static str> {
+pub fn parse_issuer_name(name: &str) -> Result<String, &'static str> {
     let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
     let is_valid = (1..=512).contains(&name.len())
         && name.chars().all(is_allowed)

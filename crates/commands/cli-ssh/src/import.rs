@@ -6,11 +6,15 @@ use clap::Args;
 use conclave_cli_admin::text::{file_name, read_text};
 use conclave_cli_connection::vault::VaultRequest;
 use conclave_cli_io::{CliError, output::Format};
-use conclave_cli_pki::{Engine, ISSUER, Mount, MountArgs, enable_mount, read_krl};
+use conclave_cli_pki::{Engine, ISSUER, Mount, MountArgs, enable_mount, parse_issuer_name, read_key_pair, read_krl};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::PathBuf;
+use zeroize::Zeroizing;
 
+const OPENSSH_LABEL: &str = "BEGIN OPENSSH PRIVATE KEY-----";
+/// The size of an Ed25519 public key, which is the shortest.
+const KEY_BYTES_MIN: usize = 32;
 /// What precedes the public key in OpenSSH's format, if the private key is not encrypted.
 const UNENCRYPTED_HEADER: &[u8] = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01";
 
@@ -22,7 +26,7 @@ const UNENCRYPTED_HEADER: &[u8] = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none
 pub(crate) struct Import {
     /// Its name
     name: String,
-    /// Its private key, without a passphrase. The public key must be in FILE.pub
+    /// Its private key: OpenSSH's without a passphrase, PEM, DER or PKCS #12. The public key must be in FILE.pub
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// The KRL that hosts have as RevokedKeys
@@ -31,6 +35,9 @@ pub(crate) struct Import {
     /// Confirm that none of its certificates is revoked, instead of --krl
     #[arg(long, conflicts_with = "krl")]
     nothing_revoked: bool,
+    /// Read the key's password from this file, or "-" for standard input. Default: ask
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
     /// Make it the default issuer. A mount's first issuer always is
     #[arg(long)]
     default: bool,
@@ -65,34 +72,8 @@ struct ImportedIssuer {
 
 impl Import {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
-        let (private_key, name) = (read_text(&self.file)?, file_name(&self.file));
-        let mut public_path = self.file.clone();
-        public_path.as_mut_os_string().push(".pub");
-        if !private_key.contains("PRIVATE KEY-----") {
-            return Err(CliError::Invalid(format!("{name} is not a private key")));
-        }
-        if private_key.contains("ENCRYPTED") || !may_start_with(&private_key, UNENCRYPTED_HEADER) {
-            return Err(CliError::Invalid(format!(
-                "{name} is encrypted; remove the passphrase from a copy: ssh-keygen -p -N '' -f COPY"
-            )));
-        }
-        if !public_path.exists() {
-            return Err(CliError::Invalid(format!(
-                "{name}.pub does not exist; `ssh-keygen -y` prints the public key"
-            )));
-        }
-        let key = KeyImport {
-            private_key: &private_key,
-            public_key: files::read_line(&public_path, "public key")?,
-            set_default: self.default,
-        };
-        let blob = key_blob(&key.public_key);
-        let start = [UNENCRYPTED_HEADER, &(blob.len() as u32).to_be_bytes(), &blob].concat();
-        if !may_start_with(&private_key, &start) {
-            return Err(CliError::Invalid(format!(
-                "{name}.pub is not the public key of {name}"
-            )));
-        }
+let (private_key, public_key) = self.read_keys()?;
+let key = KeyImport { private_key: &private_key, public_key, set_default: self.default };
         let krl = self.krl.as_deref().map(read_krl).transpose()?;
         let work =
             async |mount: &Mount<'_>, name: &str| import(mount, name, &key, krl.as_deref(), format).await;
@@ -101,18 +82,44 @@ impl Import {
             .run_named(ISSUER, &self.name, format, work)
             .await
     }
+
+/// Reads the private and the public key. They are compared here, because the KRL's entries cannot be taken back.
+fn read_keys(&self) -> Result<(Zeroizing<String>, String), CliError> {
+let (name, mut public_path) = (file_name(&self.file), self.file.clone());
+public_path.as_mut_os_string().push(".pub");
+let (private_key, derived_key) = match read_text(&self.file) {
+Ok(text) if starts_with(&text, UNENCRYPTED_HEADER) => (text, None),
+Ok(text) if text.contains(OPENSSH_LABEL) => {
+return Err(CliError::Invalid(format!(
+"{name} is encrypted; remove the passphrase from a copy: ssh-keygen -p -N '' -f COPY"
+)));
+}
+_ => read_key_pair(&self.file, self.password_file.as_deref()).map(|(text, key)| (text, Some(key)))?,
+};
+if !public_path.exists() {
+return Err(CliError::Invalid(format!(
+"{name}.pub does not exist; copy it from a host's TrustedUserCAKeys, or print it with `ssh-keygen -y`"
+)));
+}
+let public_key = files::read_line(&public_path, "public key")?;
+let blob = key_blob(&public_key);
+let is_pair = match derived_key {
+// OpenSSH's encoding ends with the point or the modulus, which X.509's has too.
+Some(key) => key.as_der().windows(KEY_BYTES_MIN).any(|part| blob.ends_with(part)),
+None => starts_with(&private_key, &[UNENCRYPTED_HEADER, &(blob.len() as u32).to_be_bytes(), &blob].concat()),
+};
+match is_pair {
+true => Ok((private_key, public_key)),
+false => Err(CliError::Invalid(format!("{name}.pub is not the public key of {name}"))),
+}
+}
 }
 
-/// False if the key is in OpenSSH's format and starts differently. It compares base64, so that no secret is copied.
-fn may_start_with(private_key: &str, start: &[u8]) -> bool {
+/// Whether the key is in OpenSSH's format and starts with these bytes. It compares base64, so that no secret is copied.
+fn starts_with(private_key: &str, start: &[u8]) -> bool {
     let expected = BASE64_STANDARD.encode(&start[..start.len() / 3 * 3]);
-    private_key
-        .split_once("BEGIN OPENSSH PRIVATE KEY-----")
-        .is_none_or(|(_, body)| {
-            body.split_whitespace()
-                .flat_map(str::bytes)
-                .take(expected.len())
-                .eq(expected.bytes())
+    private_key.split_once(OPENSSH_LABEL).is_some_and(|(_, body)| {
+            body.split_whitespace().flat_map(str::bytes).take(expected.len()).eq(expected.bytes())
         })
 }
 
@@ -130,6 +137,7 @@ async fn import(
     format: Format,
 ) -> Result<(), CliError> {
     let (session, key_path) = (mount.session, mount.object_route("issuers/import", name)?);
+    parse_issuer_name(name).map_err(|reason| CliError::Usage(format!("{name:?}: {reason}")))?;
     enable_mount(mount).await?;
     match session
         .send(VaultRequest::read(

@@ -6,6 +6,7 @@ use super::{
     issuers::key_pair,
     read, write_role,
 };
+use base64::{Engine, prelude::BASE64_STANDARD};
 use conclave_testkit::{TestCluster, programs::assert_succeeded, vault::Vault};
 use serde_json::json;
 use std::{
@@ -275,6 +276,16 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     );
     station.succeed("revocation import old");
     assert!(!is_incomplete().await);
+
+    let pem = pairs[1]["private_key"].as_str().expect("a key");
+    let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    station.write("der", BASE64_STANDARD.decode(base64).expect("base64"));
+    station.write("der.pub", keys[0]);
+    station.fail("issuer import c der --krl old --mount third", 5, "not the public key");
+    station.write("der.pub", keys[1]);
+    station.fail("issuer import default der --krl old --mount third", 2, "name");
+    root.get("third/krl").await.expect(404);
+    station.succeed("issuer import c der --krl old --mount third");
 
     station.succeed("issuer import a ca --nothing-revoked --mount other");
     station.succeed("setup --user ada --mount other");
