@@ -43,7 +43,8 @@ type ReadResult<T = ()> = Result<T, Box<dyn Error>>;
 
 impl CaFiles {
     pub(crate) fn read(paths: &[PathBuf], password_file: Option<&Path>) -> Result<Self, CliError> {
-        Self::from_bundle(read_bundle(paths, password_file)?).map_err(|error| CliError::Invalid(error.to_string()))
+        Self::from_bundle(read_bundle(paths, password_file)?)
+            .map_err(|error| CliError::Invalid(error.to_string()))
     }
 
     /// The CA's certificate, and then the other CAs.
@@ -95,30 +96,38 @@ impl CaFiles {
 }
 
 /// A file's only private key in PEM, and its public key.
-pub fn read_key_pair(path: &Path, password_file: Option<&Path>) -> Result<(Zeroizing<String>, SubjectKey), CliError> {
-let keys = read_bundle(&[path.to_owned()], password_file)?.keys;
-let encode = || -> ReadResult<_> {
-let [key] = keys.as_slice() else { return Err("it must have one private key".into()); };
-Ok((private_key_pem(key, PrivateKeyFormat::Pkcs8)?, SubjectKey::of(key)?))
-};
-encode().map_err(|error| CliError::Invalid(format!("{}: {error}", path.display())))
+pub fn read_key_pair(
+    path: &Path,
+    password_file: Option<&Path>,
+) -> Result<(Zeroizing<String>, SubjectKey), CliError> {
+    let keys = read_bundle(&[path.to_owned()], password_file)?.keys;
+    let encode = || -> ReadResult<_> {
+        let [key] = keys.as_slice() else {
+            return Err("it must have one private key".into());
+        };
+        Ok((
+            private_key_pem(key, PrivateKeyFormat::Pkcs8)?,
+            SubjectKey::of(key)?,
+        ))
+    };
+    encode().map_err(|error| CliError::Invalid(format!("{}: {error}", path.display())))
 }
 
 fn read_bundle(paths: &[PathBuf], password_file: Option<&Path>) -> Result<PemBundle, CliError> {
-        let mut reader = Reader {
-            bundle: PemBundle {
-                certificates: Vec::new(),
-                keys: Vec::new(),
-            },
-            password_file,
-            password: None,
-        };
-        for path in paths {
-            reader
-                .add_file(path)
-                .map_err(|error| CliError::Invalid(format!("{}: {error}", path.display())))?;
-        }
-Ok(reader.bundle)
+    let mut reader = Reader {
+        bundle: PemBundle {
+            certificates: Vec::new(),
+            keys: Vec::new(),
+        },
+        password_file,
+        password: None,
+    };
+    for path in paths {
+        reader
+            .add_file(path)
+            .map_err(|error| CliError::Invalid(format!("{}: {error}", path.display())))?;
+    }
+    Ok(reader.bundle)
 }
 
 impl Reader<'_> {

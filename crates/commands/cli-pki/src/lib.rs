@@ -33,10 +33,10 @@ mod revoke;
 mod settle;
 mod setup;
 
+pub use ca_files::read_key_pair;
 pub use certificate::encode_pem;
 pub use conclave_cli_admin::engine::Mount;
 pub use files::{protect_private_key, read_start};
-pub use ca_files::read_key_pair;
 pub use import::{enable_mount, parse_issuer_name};
 pub use inventory::Inventory;
 pub use mount::{Engine, ISSUER, MountArgs, ROLE};

@@ -6,7 +6,9 @@ use clap::Args;
 use conclave_cli_admin::text::{file_name, read_text};
 use conclave_cli_connection::vault::VaultRequest;
 use conclave_cli_io::{CliError, output::Format};
-use conclave_cli_pki::{Engine, ISSUER, Mount, MountArgs, enable_mount, parse_issuer_name, read_key_pair, read_krl};
+use conclave_cli_pki::{
+    Engine, ISSUER, Mount, MountArgs, enable_mount, parse_issuer_name, read_key_pair, read_krl,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::PathBuf;
@@ -72,8 +74,12 @@ struct ImportedIssuer {
 
 impl Import {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
-let (private_key, public_key) = self.read_keys()?;
-let key = KeyImport { private_key: &private_key, public_key, set_default: self.default };
+        let (private_key, public_key) = self.read_keys()?;
+        let key = KeyImport {
+            private_key: &private_key,
+            public_key,
+            set_default: self.default,
+        };
         let krl = self.krl.as_deref().map(read_krl).transpose()?;
         let work =
             async |mount: &Mount<'_>, name: &str| import(mount, name, &key, krl.as_deref(), format).await;
@@ -83,44 +89,56 @@ let key = KeyImport { private_key: &private_key, public_key, set_default: self.d
             .await
     }
 
-/// Reads the private and the public key. They are compared here, because the KRL's entries cannot be taken back.
-fn read_keys(&self) -> Result<(Zeroizing<String>, String), CliError> {
-let (name, mut public_path) = (file_name(&self.file), self.file.clone());
-public_path.as_mut_os_string().push(".pub");
-let (private_key, derived_key) = match read_text(&self.file) {
-Ok(text) if starts_with(&text, UNENCRYPTED_HEADER) => (text, None),
-Ok(text) if text.contains(OPENSSH_LABEL) => {
-return Err(CliError::Invalid(format!(
-"{name} is encrypted; remove the passphrase from a copy: ssh-keygen -p -N '' -f COPY"
-)));
-}
-_ => read_key_pair(&self.file, self.password_file.as_deref()).map(|(text, key)| (text, Some(key)))?,
-};
-if !public_path.exists() {
-return Err(CliError::Invalid(format!(
-"{name}.pub does not exist; copy it from a host's TrustedUserCAKeys, or print it with `ssh-keygen -y`"
-)));
-}
-let public_key = files::read_line(&public_path, "public key")?;
-let blob = key_blob(&public_key);
-let is_pair = match derived_key {
-// OpenSSH's encoding ends with the point or the modulus, which X.509's has too.
-Some(key) => key.as_der().windows(KEY_BYTES_MIN).any(|part| blob.ends_with(part)),
-None => starts_with(&private_key, &[UNENCRYPTED_HEADER, &(blob.len() as u32).to_be_bytes(), &blob].concat()),
-};
-match is_pair {
-true => Ok((private_key, public_key)),
-false => Err(CliError::Invalid(format!("{name}.pub is not the public key of {name}"))),
-}
-}
+    /// Reads the private and the public key. They are compared here, because the KRL's entries cannot be taken back.
+    fn read_keys(&self) -> Result<(Zeroizing<String>, String), CliError> {
+        let (name, mut public_path) = (file_name(&self.file), self.file.clone());
+        public_path.as_mut_os_string().push(".pub");
+        let (private_key, derived_key) = match read_text(&self.file) {
+            Ok(text) if starts_with(&text, UNENCRYPTED_HEADER) => (text, None),
+            Ok(text) if text.contains(OPENSSH_LABEL) => {
+                return Err(CliError::Invalid(format!(
+                    "{name} is encrypted; remove the passphrase from a copy: ssh-keygen -p -N '' -f COPY"
+                )));
+            }
+            _ => read_key_pair(&self.file, self.password_file.as_deref())
+                .map(|(text, key)| (text, Some(key)))?,
+        };
+        if !public_path.exists() {
+            return Err(CliError::Invalid(format!(
+                "{name}.pub does not exist; copy it from a host's TrustedUserCAKeys, or print it with `ssh-keygen -y`"
+            )));
+        }
+        let public_key = files::read_line(&public_path, "public key")?;
+        let blob = key_blob(&public_key);
+        let is_pair = match derived_key {
+            // OpenSSH's encoding ends with the point or the modulus, which X.509's has too.
+            Some(key) => key
+                .as_der()
+                .windows(KEY_BYTES_MIN)
+                .any(|part| blob.ends_with(part)),
+            None => starts_with(
+                &private_key,
+                &[UNENCRYPTED_HEADER, &(blob.len() as u32).to_be_bytes(), &blob].concat(),
+            ),
+        };
+        match is_pair {
+            true => Ok((private_key, public_key)),
+            false => Err(CliError::Invalid(format!(
+                "{name}.pub is not the public key of {name}"
+            ))),
+        }
+    }
 }
 
 /// Whether the key is in OpenSSH's format and starts with these bytes. It compares base64, so that no secret is copied.
 fn starts_with(private_key: &str, start: &[u8]) -> bool {
     let expected = BASE64_STANDARD.encode(&start[..start.len() / 3 * 3]);
     private_key.split_once(OPENSSH_LABEL).is_some_and(|(_, body)| {
-            body.split_whitespace().flat_map(str::bytes).take(expected.len()).eq(expected.bytes())
-        })
+        body.split_whitespace()
+            .flat_map(str::bytes)
+            .take(expected.len())
+            .eq(expected.bytes())
+    })
 }
 
 /// The bytes of a public key's line; empty if it is malformed.

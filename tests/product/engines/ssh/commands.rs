@@ -281,7 +281,11 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     station.write("der", BASE64_STANDARD.decode(base64).expect("base64"));
     station.write("der.pub", keys[0]);
-    station.fail("issuer import c der --krl old --mount third", 5, "not the public key");
+    station.fail(
+        "issuer import c der --krl old --mount third",
+        5,
+        "not the public key",
+    );
     station.write("der.pub", keys[1]);
     station.fail("issuer import default der --krl old --mount third", 2, "name");
     root.get("third/krl").await.expect(404);
