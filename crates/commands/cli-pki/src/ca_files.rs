@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 const ENCRYPTED_KEY_START: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
 const ENCRYPTED_KEY_END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
+const OLD_ENCRYPTION: &str = "the key's encryption is not supported; convert it: openssl pkey -aes256 -in FILE -out NEW";
 const WRONG_PASSWORD: &str = "the password is wrong, or the file is corrupt";
 
 /// The contents of all files.
@@ -154,6 +155,9 @@ impl Reader<'_> {
     }
 
     fn add_pem(&mut self, text: &str) -> ReadResult {
+        if text.contains("Proc-Type: 4,ENCRYPTED") {
+            return Err(OLD_ENCRYPTION.into());
+        }
         let encrypted = text.split_once(ENCRYPTED_KEY_START);
         let encrypted =
             encrypted.and_then(|(before, rest)| Some((before, rest.split_once(ENCRYPTED_KEY_END)?)));
@@ -194,9 +198,7 @@ impl Reader<'_> {
     fn add_encrypted_key(&mut self, der: &[u8]) -> ReadResult {
         let key = EncryptedPrivateKeyInfoRef::try_from(der).ok();
         let key = key.filter(|key| key.encryption_algorithm.pbes2().is_some());
-        let key = key.ok_or(
-            "the key's encryption is not supported; convert it: openssl pkey -aes256 -in FILE -out NEW",
-        )?;
+        let key = key.ok_or(OLD_ENCRYPTION)?;
         let document = key.decrypt(self.password()?).map_err(|_| WRONG_PASSWORD)?;
         self.add_key(document.as_bytes())
     }

@@ -238,7 +238,7 @@ async fn destroy(
         ""
     };
     confirmation.require(&format!(
-        "Destroy the issuer {reference} and its key, permanently? Hosts then reject its certificates.{note}"
+        "Destroy the issuer {reference} and its key, permanently? Hosts reject its certificates after their next `conclave ssh ca-keys`.{note}"
     ))?;
     mount.session.send(VaultRequest::delete(&path)).await?;
     format.print(&issuer, || format!("The issuer {reference} is destroyed."))

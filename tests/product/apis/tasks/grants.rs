@@ -84,6 +84,8 @@ async fn released_rules_are_repaired(fixture: &Fixture, ada: &Vault) {
     assert_contains(&fixture.run("team repair").await, "web/prod/");
     assert_eq!(policy().await, current);
     assert_eq!(fixture.json("team repair").await["items"], json!([]));
+    let report = fixture.run("doctor").await;
+    assert!(!report.contains("  access  "), "{report}");
 }
 
 async fn each_grant_is_revoked_as_it_is_printed(fixture: &Fixture, bob: &Vault) {

@@ -278,6 +278,8 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     assert!(!is_incomplete().await);
 
     let pem = pairs[1]["private_key"].as_str().expect("a key");
+    station.write("pem", pem.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n", 1));
+    station.fail("issuer import c pem --krl old", 5, "openssl pkey -aes256");
     let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     station.write("der", BASE64_STANDARD.decode(base64).expect("base64"));
     station.write("der.pub", keys[0]);

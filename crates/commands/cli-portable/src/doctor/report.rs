@@ -228,6 +228,7 @@ impl Report {
                 Check::Recovery
                     | Check::Audit
                     | Check::Mounts
+                    | Check::Access
                     | Check::Keys
                     | Check::Issuers
                     | Check::Effects
