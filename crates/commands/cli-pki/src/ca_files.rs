@@ -20,7 +20,8 @@ use zeroize::Zeroizing;
 
 const ENCRYPTED_KEY_START: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
 const ENCRYPTED_KEY_END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
-const OLD_ENCRYPTION: &str = "the key's encryption is not supported; convert it: openssl pkey -aes256 -in FILE -out NEW";
+const OLD_ENCRYPTION: &str =
+    "the key's encryption is not supported; convert it: openssl pkey -aes256 -in FILE -out NEW";
 const WRONG_PASSWORD: &str = "the password is wrong, or the file is corrupt";
 
 /// The contents of all files.
