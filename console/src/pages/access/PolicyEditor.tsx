@@ -257,13 +257,7 @@ function Editing({
             </Button>
           )}
           {canDelete && (
-            <Button
-              variant="ghost"
-              icon={Trash2}
-              label="Delete the policy"
-              isBusy={removal.isRunning}
-              onClick={() => removal.run()}
-            />
+            <Button variant="ghost" icon={Trash2} label="Delete the policy" onClick={() => removal.run()} />
           )}
           {draft && <Button onClick={() => onDraft(undefined)}>Discard</Button>}
           {canEdit && (
