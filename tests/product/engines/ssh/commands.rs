@@ -277,22 +277,6 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     station.succeed("revocation import old");
     assert!(!is_incomplete().await);
 
-    let pem = pairs[1]["private_key"].as_str().expect("a key");
-    station.write("pem", pem.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n", 1));
-    station.fail("issuer import c pem --krl old", 5, "openssl pkey -aes256");
-    let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    station.write("der", BASE64_STANDARD.decode(base64).expect("base64"));
-    station.write("der.pub", keys[0]);
-    station.fail(
-        "issuer import c der --krl old --mount third",
-        5,
-        "not the public key",
-    );
-    station.write("der.pub", keys[1]);
-    station.fail("issuer import default der --krl old --mount third", 2, "name");
-    root.get("third/krl").await.expect(404);
-    station.succeed("issuer import c der --krl old --mount third");
-
     station.succeed("issuer import a ca --nothing-revoked --mount other");
     station.succeed("setup --user ada --mount other");
     station.write("key.pub", &sample_keys()[0]);
@@ -308,4 +292,20 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
             .succeed("revoke key-cert.pub --yes")
             .contains("in ssh/ and other/.")
     );
+
+    let pem = pairs[1]["private_key"].as_str().expect("a key");
+    station.write("pem", pem.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n", 1));
+    station.fail("issuer import c pem --krl old", 5, "openssl pkey -aes256");
+    let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    station.write("der", BASE64_STANDARD.decode(base64).expect("base64"));
+    station.write("der.pub", keys[0]);
+    station.fail(
+        "issuer import c der --krl old --mount third",
+        5,
+        "not the public key",
+    );
+    station.write("der.pub", keys[1]);
+    station.fail("issuer import default der --krl old --mount third", 2, "name");
+    root.get("third/krl").await.expect(404);
+    station.succeed("issuer import c der --krl old --mount third");
 }
