@@ -32,7 +32,8 @@ check_refusals_before_version_15() {
   each_new_setting needs_the_upgrade
   needs_the_upgrade vault --no-fail --fail-with-body "$api/identity/group/name/team-web" \
     --data "$(jq '{member_ends_ms: {(.auth.entity_id): 1}}' "$folder/ada")"
-  needs_the_upgrade "$program" sso setup --issuer "$api" --client-id conclave --client-secret-file - --admin-user ada <<<dummy
+  needs_the_upgrade "$program" sso setup --client-id conclave --client-secret-file - --admin-user ada --issuer-ca "$CONCLAVE_CA" \
+    --issuer "$(vault "$api/identity/oidc/provider/default/.well-known/openid-configuration" | jq -r .issuer)" <<<dummy
   vault "$api/sys/auth/mixed" --data '{"type": "jwt"}'
   expect null "$(vault "$api/sys/auth/mixed/tune" | jq .data.group_max_age)"
 }
