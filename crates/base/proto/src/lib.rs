@@ -22,6 +22,7 @@ pub mod doctor;
 pub mod engine_keys;
 pub mod events;
 pub mod external_effects;
+pub mod history;
 pub mod identity;
 pub mod import_blocks;
 pub mod kinds;

@@ -11,6 +11,7 @@
 //! | `recent_writes` | tracks recent writes, so that only changed records are reread |
 //! | `computed` | indexes and compiled policies, cached across unrelated changes |
 //! | `draft` | transactions that change several records atomically |
+//! | `history_view` | what history may know about a record |
 //! | `offline` | reads records from the state of a stopped node |
 //!
 //! Records are stored as secrets in the system namespace, which no API can address. Everything, including the
@@ -27,6 +28,7 @@
 
 mod computed;
 mod draft;
+mod history_view;
 mod lookup;
 mod offline;
 mod recent_writes;
@@ -38,6 +40,7 @@ mod stored;
 pub use computed::ComputedCache;
 pub use draft::{Draft, DraftStep};
 pub use draft::{Plan, audit_description};
+pub use history_view::HistoryView;
 pub use lookup::{Page, RecordLookup};
 pub use offline::stored_records;
 pub use record::{CorruptRecordError, Record};

@@ -1,5 +1,6 @@
 //! The [`Record`] trait, and the decrypted form of a registry record.
 
+use super::HistoryView;
 use conclave_raft::codec;
 use conclave_seal::DecryptError;
 use std::{
@@ -22,6 +23,11 @@ pub trait Record: Sized + Send + Sync + 'static {
     /// The record's name as the audit log shows it. A kind whose names can be credentials must redact them.
     fn audit_name(name: &str) -> Cow<'_, str> {
         Cow::Borrowed(name)
+    }
+
+    /// What history records about the record of this name. `None`: its changes have no history.
+    fn history_view(&self, _name: &str) -> Option<HistoryView> {
+        None
     }
 
     /// Serializes the record for storage.
