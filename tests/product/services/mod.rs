@@ -7,6 +7,7 @@ pub(crate) mod audit_mirror;
 pub(crate) mod audit_proofs;
 pub(crate) mod audit_search;
 pub(crate) mod background_tasks;
+pub(crate) mod history;
 pub(crate) mod monitoring;
 pub(crate) mod scheduled_backups;
 pub(crate) mod seal_providers;

@@ -10,6 +10,7 @@
 //! | `audit` | listing the audit log and setting its retention |
 //! | `audit_devices` | the status of the audit devices, and resuming one |
 //! | `proofs` | audit checkpoints, and entries with their proofs |
+//! | `history` | the changes of secrets and configuration |
 //! | `reports` | reports over the audit log and the current state |
 //! | `export` | exports of many secrets under one checkpoint |
 //! | `streams` | live streams of audit entries and secret changes |
@@ -61,6 +62,7 @@ mod external_effects;
 #[cfg(test)]
 mod fuzz;
 mod health;
+mod history;
 mod import;
 mod join;
 mod keys;
@@ -155,6 +157,7 @@ fn add_audit_routes(routes: Routes, effects: Option<ExternalEffects>) -> Routes 
             changes_action,
             get_cross_origin(streams::changes),
         )
+        .route("history/list", AuditRead, post(history::list))
         .route("reports/exposure", AuditRead, post(exposure))
         .route("reports/consumers", AuditRead, post(reports::consumers::run))
         .route("reports/access", AuditRead, post(access))
@@ -248,6 +251,9 @@ fn add_operator_routes(routes: Routes) -> Routes {
         .route("seal/slots/remove", Operate, post(seal_slots::remove))
         .route("mounts/removed", Operate, get(mounts::list_removed))
         .route("mounts/restore", Operate, post(mounts::restore))
+        .route("namespaces/removed", Operate, get(mounts::list_removed_namespaces))
+        .route("namespaces/restore", Operate, post(mounts::restore_namespace))
+        .route("history/retention", Operate, post(history::retention))
 }
 
 /// Certificates, root tokens, devices and API keys.

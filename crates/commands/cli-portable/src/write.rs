@@ -1,13 +1,15 @@
-//! The commands that change secrets. Those that put, update metadata and destroy have modules of their own.
+//! The commands that change secrets. Those that put, roll back, update metadata and destroy have modules of their own.
 
 mod destroy;
 mod metadata;
 mod put;
+mod rollback;
 mod value_check;
 
 pub use destroy::{Delete, DeleteVersion, Destroy, DestroyVersion};
 pub use metadata::Metadata;
 pub use put::Put;
+pub use rollback::Rollback;
 
 use super::{
     CliError,
@@ -47,20 +49,6 @@ pub struct Activate {
     /// that is active now
     #[arg(long, value_name = "N")]
     cas: Option<u32>,
-    #[command(flatten)]
-    location: LocationArgs,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-/// Activate the version before the active one
-///
-/// It activates the highest readable version below the active one, and creates no new version. Each run goes back one more.
-/// To choose the version, use `secret activate`. Requires `info` and `activate`.
-#[derive(Args, Debug)]
-pub struct Rollback {
-    /// The secret's name, or MOUNT//NAME
-    name: String,
     #[command(flatten)]
     location: LocationArgs,
     #[command(flatten)]
@@ -160,31 +148,6 @@ impl Activate {
             &json!({"name": target.name, "active_version": self.number}),
             || format!("version {} is active", self.number),
         )
-    }
-}
-
-impl Rollback {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let target = SecretTarget::resolve(
-            &self.name,
-            &self.location,
-            &self.connection,
-            Intent::Change,
-            format,
-        )
-        .await?;
-        let rollback = target.store().rollback(target.name).await;
-        let rollback = target.explain("activate", rollback).await?;
-        let json =
-            json!({"name": target.name, "active_version": rollback.to, "previous_version": rollback.from});
-        format.print(&json, || format!("version {} is active", rollback.to))?;
-        if format == Format::Text {
-            let (command, from) = (target.command("secret activate"), rollback.from);
-            print_stderr(&format!(
-                "Version {from} was active. To undo the rollback: {command} {from}"
-            ));
-        }
-        Ok(())
     }
 }
 

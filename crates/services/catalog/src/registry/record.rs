@@ -1,8 +1,9 @@
 //! The [`Record`] trait, and the decrypted form of a registry record.
 
-use super::HistoryView;
+use super::{Draft, HistoryView};
 use conclave_raft::codec;
 use conclave_seal::DecryptError;
+use conclave_types::name::NamespacePath;
 use std::{
     any::Any,
     borrow::Cow,
@@ -27,6 +28,11 @@ pub trait Record: Sized + Send + Sync + 'static {
 
     /// What history records about the record of this name. `None`: its changes have no history.
     fn history_view(&self, _name: &str) -> Option<HistoryView> {
+        None
+    }
+
+    /// The name of a member in [`HistoryView::members`], usually from [`Draft::peek`].
+    fn member_name(_draft: &Draft<'_>, _namespace: &NamespacePath, _field: &str, _id: &str) -> Option<String> {
         None
     }
 

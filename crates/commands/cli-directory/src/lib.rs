@@ -1,0 +1,1 @@
+//! The CLI's commands that work on a directory of secrets.

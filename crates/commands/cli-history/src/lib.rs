@@ -1,0 +1,1 @@
+//! The CLI's commands for history and undo.
