@@ -21,9 +21,16 @@ ok ok POST pki/roles/web {"allow_any_name":true,"key_type":"ec","ttl":"1h"}
 500 400 POST pki/issuer/none/revoke {}
 500 400 POST pki/key/none {}
 400 400 POST pki/config/issuers {"default":"none"}
+400 400 POST pki/root/replace {"default":"none"}
+400 400 POST pki/root/generate/existing {"common_name":"Root"}
+400 400 POST pki/root/rotate/existing {"common_name":"Root","key_ref":"none"}
+400 400 POST pki/issuers/generate/root/existing {"common_name":"Root","key_ref":"none"}
+400 400 POST pki/issuer/none/sign-revocation-list {"crl_number":1,"next_update":"1h"}
 500 400 POST pki/config/acme {"enabled":true}
 ok ok POST pki/config/urls {"enable_templating":true,"ocsp_servers":["{{cluster_path}}/ocsp"]}
 500 400 POST pki/issuers/generate/root/internal {"common_name":"Root","key_type":"ec","key_name":"first"}
+500 400 POST pki/root/generate/internal {"common_name":"Root","key_type":"ec"}
+500 400 POST pki/root/rotate/internal {"common_name":"Root","key_type":"ec"}
 ok ok POST pki/config/cluster {"path":"https://a.test/v1/pki"}
 ok ok POST pki/issuers/generate/root/internal {"common_name":"Root","key_type":"ec","key_name":"first"}
 ok ok POST pki/issue/web {"common_name":"a.test"}

@@ -88,7 +88,9 @@ impl KeySource {
             if !text(fields, &KEY_TYPE)?.is_empty() || bits(fields, &KEY_BITS)? != 0 {
                 return Err(invalid("key_type and key_bits cannot be set for an existing key"));
             }
-            let key = authority.key(&reference(fields, &KEY_REF)?)?;
+            // Vault's 400 for a missing key is final, although other errors of these routes are retried.
+            let key = authority.key(&reference(fields, &KEY_REF)?);
+            let key = key.map_err(|error| invalid(error.message()))?;
             return Ok(ChosenKey::Existing(key.clone()));
         }
         let name = text(fields, &KEY_NAME)?.trim().to_owned();
