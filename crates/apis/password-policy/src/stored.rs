@@ -1,10 +1,11 @@
 //! The stored password policies of a namespace.
 
 use crate::PasswordRules;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_service::operations::{OperationError, Operations};
 use conclave_types::{name::NamespacePath, plaintext, reason::Reason};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -16,6 +17,16 @@ pub struct PasswordPolicy {
 
 impl Record for PasswordPolicy {
     const KIND: &'static str = "vault password policy";
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let path = format!("sys/policies/password/{name}");
+        Some(HistoryView::new(
+            "password policy",
+            name,
+            path,
+            json!({"policy": self.text}),
+        ))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

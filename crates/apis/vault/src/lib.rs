@@ -21,6 +21,7 @@
 //! | `engine_leases` | the leases of what secrets engines issue |
 //! | `call` | the first argument of every handler |
 //! | `listing` | the responses to lists |
+//! | `history` | the history views of roles and settings |
 //! | `key_errors` | the errors and retries of the secrets engines that have keys |
 //! | `import_blocks` | rejects what an import has blocked |
 //! | `imported` | the request field with which an import keeps identifiers |
@@ -52,6 +53,7 @@ pub mod call;
 pub mod engine_leases;
 mod entry;
 mod help;
+pub mod history;
 pub mod identity;
 pub mod import_blocks;
 pub mod imported;

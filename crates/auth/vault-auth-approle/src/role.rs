@@ -1,6 +1,6 @@
 //! The stored form and the settings of an AppRole role.
 
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::LeaseId;
 use conclave_types::{
     audit_details, credential,
@@ -14,6 +14,7 @@ use conclave_vault::{
         codec::{Codec, Count, Flag, Millis},
         field, setting,
     },
+    history,
     logins::{DeprecatedField, TokenParameters, networks},
 };
 use ipnet::IpNet;
@@ -53,6 +54,11 @@ pub(super) struct RoleIdIndex {
 impl Record for Role {
     const KIND: &'static str = "approle role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self.parameters.writable_with(SETTINGS.writable(self));
+        Some(history::named_view("role", "role", name, fields)?.with_secret(ROLE_ID, &self.id))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -3,7 +3,7 @@
 use crate::arn::{IamArn, is_account_id};
 use conclave_api::{ApiResponse, AppState};
 use conclave_aws_client::PrincipalKind;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action::{Delete, Info, List, Put};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
@@ -14,6 +14,7 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::{Fields, Table, codec::Text, setting},
+    history,
     logins::{login_preconditions, records},
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
@@ -54,6 +55,10 @@ const SETTINGS: Table<AccountRole> = Table::new(&[
 impl Record for AccountRole {
     const KIND: &'static str = "aws sts role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::named_view("settings", "config/sts", name, SETTINGS.writable(self))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -2,7 +2,7 @@
 
 use crate::{role::Role, sts::Principal};
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action::{Info, Put};
 use conclave_types::plaintext;
 use conclave_vault::{
@@ -15,6 +15,7 @@ use conclave_vault::{
         codec::{Text, Texts},
         setting,
     },
+    history,
     logins::records,
     routes::RouteSpec,
 };
@@ -77,6 +78,10 @@ impl Default for IdentitySettings {
 
 impl Record for IdentitySettings {
     const KIND: &'static str = "aws identity configuration";
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::settings_view("config/identity", name, SETTINGS.writable(self))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -5,7 +5,7 @@ use crate::{
     ec2,
 };
 use conclave_api::AppState;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::{name::Uuid, plaintext, random::random_bytes};
 use conclave_vault::{
@@ -15,6 +15,7 @@ use conclave_vault::{
         codec::{Flag, Text, Texts},
         field, setting,
     },
+    history,
     logins::{
         DeprecatedField, TokenParameters,
         login_preconditions::{self, LoginRecord},
@@ -90,6 +91,11 @@ const DEPRECATED_FIELDS: [DeprecatedField; 4] = [
 impl Record for Role {
     const KIND: &'static str = "aws role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self.parameters.writable_with(SETTINGS.writable(self));
+        history::named_view("role", "role", name, fields)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

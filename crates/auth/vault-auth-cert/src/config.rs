@@ -2,7 +2,7 @@
 
 use super::mount_record::MountRecord;
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
@@ -16,6 +16,7 @@ use conclave_vault::{
         codec::{Count, Flag},
         field, setting,
     },
+    history,
     logins::records,
     routes::RouteSpec,
 };
@@ -87,6 +88,15 @@ pub(super) struct Config {
 impl Record for Config {
     const KIND: &'static str = "cert config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let mut fields = SETTINGS.writable(self);
+        if self.ocsp_cache_size == 0 {
+            // A write rejects the default.
+            fields.remove("ocsp_cache_size");
+        }
+        history::settings_view(RECORD_NAME, name, fields)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

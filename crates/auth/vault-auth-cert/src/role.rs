@@ -1,7 +1,7 @@
 //! A certificate role: which certificates it trusts, the constraints on their names, and its token settings.
 
 use super::{certificate::Certificate, revocations::KnownRevocations};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_files::{
     certificate_flaws::{CertificateFlaw, describe_tls_error},
     pem,
@@ -19,6 +19,7 @@ use conclave_vault::{
         codec::{Codec, Count, Millis, Text, Texts},
         field, setting,
     },
+    history,
     logins::{DeprecatedField, TokenParameters},
 };
 use rustls::CertificateError;
@@ -206,6 +207,11 @@ const DEPRECATED_FIELDS: [DeprecatedField; 5] = [
 impl Record for Role {
     const KIND: &'static str = "cert role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self.parameters.writable_with(SETTINGS.writable(self));
+        history::named_view("role", "certs", name, fields)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -5,7 +5,7 @@ use crate::{
     mappings::is_valid_name,
 };
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
@@ -15,6 +15,7 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::{Field, Fields},
+    history,
     logins::{
         DeprecatedField, TokenParameters,
         login_preconditions::{self, LoginRecord},
@@ -24,6 +25,7 @@ use conclave_vault::{
 };
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::net::IpAddr;
 use zeroize::Zeroizing;
 
@@ -84,6 +86,10 @@ impl Record for Config {
     const KIND: &'static str = "github config";
     const ARE_MANY: bool = true;
 
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::settings_view(NAME, name, self.parameters.writable_with(self.own_settings()))
+    }
+
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
     }
@@ -94,6 +100,15 @@ impl Record for Config {
 }
 
 impl Config {
+    /// The settings other than those of its tokens.
+    fn own_settings(&self) -> [(&'static str, Value); 3] {
+        [
+            (ORGANIZATION, self.organization.as_str().into()),
+            (ORGANIZATION_ID, self.organization_id.into()),
+            (BASE_URL, self.base_url.as_str().into()),
+        ]
+    }
+
     /// Reads a mount's configuration after a read barrier.
     pub(crate) async fn find(
         app: &AppState,
@@ -205,9 +220,7 @@ fn parse_base_url(text: &str) -> Result<String, VaultError> {
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let config = records::audited_read::<Config>(&call, NAME).await?;
     let mut view = config.parameters.render();
-    view.insert(ORGANIZATION, config.organization.as_str().into());
-    view.insert(ORGANIZATION_ID, config.organization_id.into());
-    view.insert(BASE_URL, config.base_url.as_str().into());
+    view.extend(config.own_settings());
     Ok(envelope::ok(&call.caller, &view))
 }
 

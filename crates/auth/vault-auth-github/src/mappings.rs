@@ -1,7 +1,7 @@
 //! The policies of teams and users: `map/teams/NAME` and `map/users/NAME`. Names are case-insensitive.
 
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
@@ -12,6 +12,7 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::{Field, Fields},
+    history,
     logins::{login_preconditions, records},
     paths::PathParameter,
     routes::{Kind, RouteOptions, RouteSpec, field},
@@ -82,6 +83,11 @@ pub(crate) struct Mapping<S> {
 impl<S: Subjects> Record for Mapping<S> {
     const KIND: &'static str = S::RECORD_KIND;
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let directory = S::ROUTES[0].trim_start_matches("/github/");
+        history::named_view("mapping", directory, name, [(VALUE, json!(self.value))])
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

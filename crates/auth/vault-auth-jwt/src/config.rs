@@ -1,7 +1,7 @@
 //! `config`: the keys that a JWT mount trusts, either static or published by a provider, and its OIDC client.
 
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::{
     apply::{CHECKED_RETENTION, CLUSTER_SETTINGS},
     model::Action,
@@ -22,6 +22,7 @@ use conclave_vault::{
         codec::{Codec, Flag, Text, Texts},
         field, setting,
     },
+    history,
     logins::{
         login_preconditions::{self, LoginRecord},
         names,
@@ -254,6 +255,14 @@ struct ClientSecret(String);
 impl Record for Config {
     const KIND: &'static str = "jwt config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let view = history::settings_view("config", name, SETTINGS.writable(self))?;
+        Some(match self.client_secret.0.as_str() {
+            "" => view,
+            secret => history::withhold(view, "oidc_client_secret", &secret),
+        })
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

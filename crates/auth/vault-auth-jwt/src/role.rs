@@ -4,7 +4,7 @@ use super::{
     role_codecs::{BoundClaims, CallbackMode, ClaimMappings, ClaimsType, Leeway, LoginKind, Seconds},
     template::Template,
 };
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_identity::jwt::{Comparison, Leeways, as_list};
 use conclave_types::plaintext;
 use conclave_vault::{
@@ -14,6 +14,7 @@ use conclave_vault::{
         codec::{Count, Flag, Text, Texts},
         field, setting,
     },
+    history,
     logins::{DeprecatedField, TokenParameters, method_roles::MethodRole},
 };
 use serde::{Deserialize, Serialize};
@@ -215,6 +216,11 @@ const SETTINGS: Table<Role> = Table::new(&[
 impl Record for Role {
     const KIND: &'static str = "jwt role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self.parameters.writable_with(SETTINGS.writable(self));
+        history::named_view("role", "role", name, fields)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

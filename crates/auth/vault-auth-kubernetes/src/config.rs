@@ -4,7 +4,7 @@
 //! server that the pod's own CA verifies, so a user who may configure a mount cannot have it sent elsewhere.
 
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_files::{pem, text};
 use conclave_identity::jwt::{KeyError, ProviderUrl, ProviderUrlError, PublicKey};
@@ -21,6 +21,7 @@ use conclave_vault::{
         codec::{Flag, Text, Texts},
         field, setting,
     },
+    history,
     logins::{
         login_preconditions::{self, LoginRecord},
         names,
@@ -127,6 +128,14 @@ struct ReviewerJwt(String);
 impl Record for Config {
     const KIND: &'static str = "kubernetes config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let view = history::settings_view("config", name, SETTINGS.writable(self))?;
+        Some(match self.reviewer.0.as_str() {
+            "" => view,
+            secret => history::withhold(view, "token_reviewer_jwt", &secret),
+        })
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -1,7 +1,7 @@
 //! A Kubernetes role: the service accounts and namespaces that may log in, and its token settings.
 
 use super::{account::ServiceAccount, selector::Selector};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_identity::jwt::matches_glob;
 use conclave_types::plaintext;
 use conclave_vault::{
@@ -11,6 +11,7 @@ use conclave_vault::{
         codec::{Codec, Text, Texts},
         field, setting,
     },
+    history,
     logins::{DeprecatedField, TokenParameters, method_roles::MethodRole},
 };
 use serde::{Deserialize, Serialize};
@@ -125,6 +126,11 @@ const DEPRECATED_FIELDS: [DeprecatedField; 6] = [
 impl Record for Role {
     const KIND: &'static str = "kubernetes role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self.parameters.writable_with(SETTINGS.writable(self));
+        history::named_view("role", "role", name, fields)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

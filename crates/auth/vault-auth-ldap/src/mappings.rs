@@ -2,7 +2,7 @@
 
 use crate::{config::Config, names::leading_dn_value};
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action::{Delete, Info, List, Put};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
@@ -12,6 +12,7 @@ use conclave_vault::{
     envelope,
     errors::VaultError,
     fields::{Field, Fields, Kind, field},
+    history,
     logins::records,
     paths::PathParameter,
     routes::RouteSpec,
@@ -105,6 +106,10 @@ impl Record for GroupMapping {
     const KIND: &'static str = "ldap group";
     const ARE_MANY: bool = true;
 
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::named_view("mapping", "groups", name, [("policies", json!(self.policies))])
+    }
+
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
     }
@@ -117,6 +122,12 @@ impl Record for GroupMapping {
 impl Record for UserMapping {
     const KIND: &'static str = "ldap user";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        // A read joins the groups with commas, which a name can contain.
+        let fields = [("policies", json!(self.policies)), ("groups", json!(self.groups))];
+        history::named_view("mapping", "users", name, fields)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -2,7 +2,7 @@
 
 use super::{authenticate, passwords::PasswordHash};
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Action};
 use conclave_service::operations::OperationError;
 use conclave_types::plaintext;
@@ -12,6 +12,7 @@ use conclave_vault::{
     envelope,
     errors::{Reason, VaultError, invalid, rejected},
     fields::Fields,
+    history,
     logins::{DeprecatedField, TokenParameters, list_users, names::name_from_path, records, reject_login},
     paths::PathParameter,
     routes::{Field, Kind, RouteOptions, RouteSpec, field},
@@ -105,6 +106,13 @@ pub(super) struct User {
 impl Record for User {
     const KIND: &'static str = "userpass user";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self
+            .parameters
+            .writable_with([(ALLOW_PASSWORD_CHANGE.name, self.allows_password_change.into())]);
+        Some(history::named_view("user", "users", name, fields)?.with_secret(PASSWORD.name, &self.password))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -1,7 +1,7 @@
 //! `config/lease`: the TTLs of IAM users.
 
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action::{Info, Put};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
@@ -15,13 +15,14 @@ use conclave_vault::{
         codec::{Codec, Millis},
         field,
     },
+    history,
     logins::records,
     routes::RouteSpec,
     times::format_duration,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
-use std::time::Duration;
+use serde_json::Value;
+use std::{collections::BTreeMap, time::Duration};
 use zeroize::Zeroizing;
 
 const RECORD_NAME: &str = "lease";
@@ -48,6 +49,10 @@ impl Record for LeaseSettings {
     const KIND: &'static str = "aws lease settings";
     const ARE_MANY: bool = true;
 
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::settings_view("config/lease", name, self.render())
+    }
+
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
     }
@@ -58,6 +63,11 @@ impl Record for LeaseSettings {
 }
 
 impl LeaseSettings {
+    fn render(self) -> BTreeMap<&'static str, Value> {
+        let ttls = [("lease", self.ttl()), ("lease_max", self.max_ttl())];
+        ttls.map(|(name, ttl)| (name, format_duration(ttl).into())).into()
+    }
+
     /// Reads them from this node's applied state.
     pub(crate) async fn load(app: &AppState, mount: &LocatedMount) -> Result<Self, OperationError> {
         let name = format!("{}/{RECORD_NAME}", mount.mount.accessor);
@@ -88,9 +98,7 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let settings = records::audited_read::<LeaseSettings>(&call, RECORD_NAME).await?;
-    let data =
-        json!({"lease": format_duration(settings.ttl()), "lease_max": format_duration(settings.max_ttl())});
-    Ok(envelope::ok(&call.caller, &data))
+    Ok(envelope::ok(&call.caller, &settings.render()))
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {

@@ -1,11 +1,14 @@
 //! Dynamic roles, and the routes that manage them.
 
 use crate::{
-    connections::Connection, credential_config::CredentialConfig, names, rotation, scope::Scope,
-    statements::Statements,
+    connections::Connection,
+    credential_config::CredentialConfig,
+    names, rotation,
+    scope::Scope,
+    statements::{Statements, hide_passwords},
 };
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::{Record, RecordLookup};
+use conclave_catalog::registry::{HistoryView, Record, RecordLookup};
 use conclave_cluster::model::Action::{Delete, Info, List, Put};
 use conclave_database_driver::{Driver, StatementKind};
 use conclave_effects::Ttls;
@@ -22,6 +25,7 @@ use conclave_vault::{
         codec::{Millis, Text},
         field, setting,
     },
+    history,
     logins::records,
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
@@ -55,6 +59,14 @@ impl Record for Role {
     const KIND: &'static str = "database role";
     const ARE_MANY: bool = true;
 
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let view = history::named_view("role", "roles", name, SETTINGS.writable(self))?;
+        let groups = self.statement_groups().into_iter();
+        Some(groups.fold(view, |view, (_, field, statements)| {
+            hide_passwords(view, field, statements)
+        }))
+    }
+
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
     }
@@ -65,6 +77,27 @@ impl Record for Role {
 }
 
 impl Role {
+    fn statement_groups(&self) -> [(StatementKind, &'static str, &Vec<String>); 4] {
+        [
+            (
+                StatementKind::Creation,
+                "creation_statements",
+                &self.creation_statements,
+            ),
+            (
+                StatementKind::Revocation,
+                "revocation_statements",
+                &self.revocation_statements,
+            ),
+            (StatementKind::Renewal, "renew_statements", &self.renew_statements),
+            (
+                StatementKind::Rollback,
+                "rollback_statements",
+                &self.rollback_statements,
+            ),
+        ]
+    }
+
     /// Looks up a role in this node's applied state. It audits nothing.
     pub(crate) async fn lookup(
         app: &AppState,
@@ -82,28 +115,12 @@ impl Role {
 
     /// Says which statements a driver cannot run, and why.
     pub(crate) fn check_statements(&self, driver: &dyn Driver) -> Result<(), String> {
-        let groups = [
-            (
-                StatementKind::Creation,
-                "creation_statements",
-                &self.creation_statements,
-            ),
-            (
-                StatementKind::Revocation,
-                "revocation_statements",
-                &self.revocation_statements,
-            ),
-            (StatementKind::Renewal, "renew_statements", &self.renew_statements),
-            (
-                StatementKind::Rollback,
-                "rollback_statements",
-                &self.rollback_statements,
-            ),
-        ];
-        groups.into_iter().try_for_each(|(kind, field, statements)| {
-            let check = driver.check_statements(kind, statements);
-            check.map_err(|error| format!("{field}: {error}"))
-        })
+        self.statement_groups()
+            .into_iter()
+            .try_for_each(|(kind, field, statements)| {
+                let check = driver.check_statements(kind, statements);
+                check.map_err(|error| format!("{field}: {error}"))
+            })
     }
 
     pub(crate) fn ttls(&self) -> Ttls {

@@ -1,9 +1,11 @@
 //! The request fields that hold statements.
 
-use conclave_database_driver::statements::check_spelling;
+use conclave_catalog::registry::HistoryView;
+use conclave_database_driver::statements::{check_spelling, decode};
 use conclave_vault::{
     errors::VaultError,
     fields::{Fields, Kind, codec::Codec},
+    history,
 };
 use serde_json::{Value, json};
 
@@ -36,4 +38,31 @@ impl Codec for Statements {
     fn render(statements: &Vec<String>) -> Value {
         json!(statements)
     }
+}
+
+/// Withholds a field of statements from history if it may have a literal password.
+pub(crate) fn hide_passwords(view: HistoryView, field: &'static str, statements: &[String]) -> HistoryView {
+    let mut texts = statements.iter().flat_map(|entry| decode(entry));
+    if texts.any(|text| may_have_password(&text)) {
+        history::withhold(view, field, &statements)
+    } else {
+        view
+    }
+}
+
+/// Whether a statement has a URL, a Redis password, or a keyword for passwords whose next value is not the placeholder.
+fn may_have_password(statement: &str) -> bool {
+    let text = statement.to_lowercase().replace("{{password}}", "\0");
+    let has_literal = |rest: &str| {
+        rest.split_once('\0').is_none_or(|(words, _)| {
+            let words = words.strip_suffix(['\'', '"']).unwrap_or(words);
+            words.contains(['\'', '"', '$', ';'])
+        })
+    };
+    text.contains("://")
+        || text.trim_start().starts_with(['>', '<', '#', '!'])
+        || ["password", "identified"].iter().any(|keyword| {
+            text.match_indices(keyword)
+                .any(|(at, _)| has_literal(&text[at..]))
+        })
 }

@@ -7,7 +7,7 @@
 //! 4. The cluster's public address, or else this node's own. No token can have been signed yet, because there is no key.
 
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::{Draft, Record};
+use conclave_catalog::registry::{Draft, HistoryView, Record};
 use conclave_cluster::{
     apply::KEY_USES,
     command::Precondition,
@@ -47,7 +47,15 @@ struct IssuerSetting {
     issuer: String,
 }
 
-json_record!(IssuerSetting, "identity token issuer", are_many: false);
+json_record!(
+    IssuerSetting,
+    "identity token issuer",
+    are_many: false,
+    fn history_view(&self, _: &str) -> Option<HistoryView> {
+        const PATH: &str = "identity/oidc/config";
+        Some(HistoryView::new("settings", PATH, PATH.to_owned(), json!(self)))
+    }
+);
 
 /// The cluster's default `BASE`, in the root namespace.
 #[derive(Serialize, Deserialize)]

@@ -21,10 +21,12 @@
 
 /// Stores a type in the registry as JSON.
 macro_rules! json_record {
-    ($record:ty, $kind:literal, are_many: $are_many:literal) => {
+    ($record:ty, $kind:literal, are_many: $are_many:literal $(, $view:item)?) => {
         impl conclave_catalog::registry::Record for $record {
             const KIND: &'static str = $kind;
             const ARE_MANY: bool = $are_many;
+
+            $($view)?
 
             fn write(&self) -> zeroize::Zeroizing<Vec<u8>> {
                 conclave_types::plaintext::json(self)

@@ -6,7 +6,7 @@ use crate::{
     name_from_path,
 };
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::{Draft, Record, RecordLookup};
+use conclave_catalog::registry::{Draft, HistoryView, Record, RecordLookup};
 use conclave_cluster::model::Action::{Delete, Info, List, Put};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::random::random_characters;
@@ -21,6 +21,7 @@ use conclave_vault::{
         codec::{Millis, Text},
         field, setting,
     },
+    history,
     listing::{LISTED_MAX, key_info_response, too_many_keys_error},
     logins::{into_operation_error, names::record_name, records},
     paths::PathParameter,
@@ -47,7 +48,16 @@ pub(crate) struct Role {
     pub(crate) client_id: String,
 }
 
-json_record!(Role, "identity token role", are_many: true);
+json_record!(
+    Role,
+    "identity token role",
+    are_many: true,
+    fn history_view(&self, record_name: &str) -> Option<HistoryView> {
+        let (_, name) = record_name.split_once('/')?;
+        let path = format!("identity/oidc/role/{name}");
+        Some(history::view("role", name, path, SETTINGS.writable(self)))
+    }
+);
 
 const SETTINGS: Table<Role> = Table::new(&[
     setting!(

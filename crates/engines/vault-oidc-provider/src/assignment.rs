@@ -5,7 +5,7 @@ use crate::{
     resource::{self, Resource, json_record, name_from_path, set_field, update},
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Draft;
+use conclave_catalog::registry::{Draft, HistoryView};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
@@ -60,6 +60,14 @@ impl Resource for Assignment {
             entity_ids: every_id.clone(),
             group_ids: every_id,
         })
+    }
+
+    fn view_for_history(&self, name: &str) -> HistoryView {
+        resource::history_view(
+            "assignment",
+            name,
+            json!({"entity_ids": self.entity_ids, "group_ids": self.group_ids}),
+        )
     }
 
     fn on_delete(&self, call: &Call, draft: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {

@@ -7,7 +7,7 @@ use crate::{
     resource::{self, Resource, json_record, name_from_path, set_field, update},
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::{Draft, Record, Records};
+use conclave_catalog::registry::{Draft, HistoryView, Record, Records};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
@@ -22,6 +22,7 @@ use conclave_vault::{
 };
 use conclave_vault_identity_tokens::keys::{self, KeyUser};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
@@ -133,6 +134,15 @@ json_record!(Client, "oidc client");
 
 impl Resource for Client {
     const COUNT_MAX: usize = 4096;
+
+    fn view_for_history(&self, name: &str) -> HistoryView {
+        let mut view = resource::history_view("client", name, json!(self.view(None)));
+        view.fields.remove("client_id");
+        match &self.secret_digest {
+            Some(digest) => view.with_secret("client_secret", digest),
+            None => view,
+        }
+    }
 
     fn on_delete(&self, call: &Call, draft: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {
         client_secret::store(call, draft, name, None)?;

@@ -5,7 +5,7 @@ use crate::{
     scope::Scope,
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::{Draft, Records};
+use conclave_catalog::registry::{Draft, HistoryView, Records};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
@@ -80,6 +80,15 @@ impl Resource for Provider {
             allowed_client_ids,
             ..Self::default()
         })
+    }
+
+    fn view_for_history(&self, name: &str) -> HistoryView {
+        let fields = json!({
+            "issuer": self.issuer_base,
+            "allowed_client_ids": self.allowed_client_ids,
+            "scopes_supported": self.scopes_supported,
+        });
+        resource::history_view("provider", name, fields)
     }
 
     fn on_delete(&self, _: &Call, _: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {

@@ -4,7 +4,7 @@
 //! to each other are checked atomically.
 
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::{Draft, Record, Records, audit_description};
+use conclave_catalog::registry::{Draft, HistoryView, Record, Records, audit_description};
 use conclave_cluster::apply::KEY_USES;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
@@ -13,6 +13,7 @@ use conclave_vault::{
     logins::names::is_valid_name, paths::PathParameter,
 };
 use futures::future::BoxFuture;
+use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -35,6 +36,9 @@ pub(crate) trait Resource: Record {
         None
     }
 
+    /// See [`Record::history_view`].
+    fn view_for_history(&self, name: &str) -> HistoryView;
+
     /// Rejects the deletion, or drafts what must be deleted with it.
     fn on_delete(&self, call: &Call, draft: &mut Draft<'_>, name: &str) -> Result<(), OperationError>;
 }
@@ -44,6 +48,10 @@ macro_rules! json_record {
     ($record:ty, $kind:literal) => {
         impl conclave_catalog::registry::Record for $record {
             const KIND: &'static str = $kind;
+
+            fn history_view(&self, name: &str) -> Option<conclave_catalog::registry::HistoryView> {
+                Some($crate::resource::Resource::view_for_history(self, name))
+            }
 
             fn write(&self) -> zeroize::Zeroizing<Vec<u8>> {
                 conclave_types::plaintext::json(self)
@@ -56,6 +64,16 @@ macro_rules! json_record {
     };
 }
 pub(crate) use json_record;
+
+/// The history view of the one at `identity/oidc/DIRECTORY/NAME`.
+pub(crate) fn history_view(directory: &str, name: &str, fields: Value) -> HistoryView {
+    HistoryView::new(
+        "settings",
+        name,
+        format!("identity/oidc/{directory}/{name}"),
+        fields,
+    )
+}
 
 pub(crate) fn find<R: Resource>(records: &Records, name: &str) -> Result<Option<Arc<R>>, OperationError> {
     let built_in = || R::built_in().filter(|_| R::BUILT_IN_NAME == Some(name));

@@ -5,7 +5,7 @@ use crate::{
     resource::{self, Resource, json_record, name_from_path, update},
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Draft;
+use conclave_catalog::registry::{Draft, HistoryView};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
@@ -44,6 +44,14 @@ json_record!(Scope, "oidc scope");
 
 impl Resource for Scope {
     const COUNT_MAX: usize = 1024;
+
+    fn view_for_history(&self, name: &str) -> HistoryView {
+        resource::history_view(
+            "scope",
+            name,
+            json!({"template": self.template.text(), "description": self.description}),
+        )
+    }
 
     fn on_delete(&self, call: &Call, draft: &mut Draft<'_>, name: &str) -> Result<(), OperationError> {
         let is_supported = |provider: &Provider| provider.scopes_supported.contains(name);

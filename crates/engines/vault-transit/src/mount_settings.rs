@@ -1,7 +1,7 @@
 //! The settings of a mount: `config/keys` and `cache-config`.
 
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action::{Info, Put};
 use conclave_service::operations::OperationError;
 use conclave_types::plaintext;
@@ -11,6 +11,7 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::{Field, Fields, Kind, field},
+    history,
     logins::{names::record_name, records},
     routes::RouteSpec,
 };
@@ -29,6 +30,14 @@ pub(crate) struct MountSettings {
 impl Record for MountSettings {
     const KIND: &'static str = "transit config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::settings_view(
+            "config/keys",
+            name,
+            [(DISABLE_UPSERT.name, self.disable_upsert.into())],
+        )
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -4,7 +4,7 @@
 
 use super::{certificate_link, group_age::Confirmation};
 use conclave_api::AppState;
-use conclave_catalog::registry::{Draft, IndexedRecord, Page, Record, RecordLookup};
+use conclave_catalog::registry::{Draft, HistoryView, IndexedRecord, Page, Record, RecordLookup};
 use conclave_proto::tasks::APP_KEY;
 use conclave_service::{
     mounts::Engine,
@@ -12,6 +12,7 @@ use conclave_service::{
 };
 use conclave_types::{audit_details, name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
@@ -80,9 +81,41 @@ pub struct Alias {
     pub changed_ms: u64,
 }
 
+impl Alias {
+    /// Of what logins write, it has only the name and the groups. The rest can differ at each login.
+    fn history_fields(&self) -> Value {
+        let mut custom_metadata = self.custom_metadata.clone();
+        custom_metadata.retain(|key, _| !self.role_metadata_keys.contains(key));
+        json!({
+            "id": self.id,
+            "mount_accessor": self.mount_accessor,
+            "name": audit_alias(&self.mount_accessor, &self.name),
+            "groups": self.groups,
+            "custom_metadata": custom_metadata,
+        })
+    }
+}
+
 impl Record for Entity {
     const KIND: &'static str = "vault entity";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, _: &str) -> Option<HistoryView> {
+        let fields = json!({
+            "name": self.name,
+            "metadata": self.metadata,
+            "policies": self.policies,
+            "disabled": self.is_disabled,
+            "certificate_principals": self.certificate_principals,
+            "aliases": self.aliases.iter().map(Alias::history_fields).collect::<Value>(),
+        });
+        Some(HistoryView::new(
+            "person",
+            &self.name,
+            format!("identity/entity/id/{}", self.id),
+            fields,
+        ))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -2,16 +2,17 @@
 //! memory.
 
 use super::{
-    entity::{fold_case, read},
+    entity::{Entity, EntityKey, audit_alias, fold_case, read},
     group_age::GroupMaxAge,
 };
-use conclave_catalog::registry::{CorruptRecordError, Draft, Record, Records};
+use conclave_catalog::registry::{CorruptRecordError, Draft, HistoryView, Record, Records};
 use conclave_service::{
     mounts::{Mount, random_uuid},
     operations::OperationError,
 };
 use conclave_types::{audit_details, calendar, name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
@@ -20,6 +21,8 @@ use std::{
     },
 };
 use zeroize::Zeroizing;
+
+const MEMBER_ENTITIES: &str = "member_entity_ids";
 
 /// A group of entities and other groups. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -115,6 +118,40 @@ impl Group {
 
 impl Record for Group {
     const KIND: &'static str = "vault group";
+
+    fn history_view(&self, _: &str) -> Option<HistoryView> {
+        let mut fields = json!({
+            "name": self.name,
+            "type": if self.is_external { "external" } else { "internal" },
+            "metadata": self.metadata,
+            "policies": self.policies,
+            "member_ends_ms": self.member_end_dates_ms(),
+        });
+        if let Some(alias) = &self.alias {
+            let name = audit_alias(&alias.mount_accessor, &alias.name);
+            fields["alias"] = json!({"id": alias.id, "mount_accessor": alias.mount_accessor, "name": name});
+        }
+        let view = HistoryView::new(
+            "group",
+            &self.name,
+            format!("identity/group/id/{}", self.id),
+            fields,
+        );
+        Some(
+            view.with_members(MEMBER_ENTITIES, self.entities.clone())
+                .with_members("member_group_ids", self.groups.clone()),
+        )
+    }
+
+    fn member_name(draft: &Draft<'_>, namespace: &NamespacePath, field: &str, id: &str) -> Option<String> {
+        Some(match field {
+            MEMBER_ENTITIES => draft
+                .peek::<Entity>(namespace, &EntityKey::Id(id).path())?
+                .name
+                .clone(),
+            _ => draft.peek::<Self>(namespace, id)?.name.clone(),
+        })
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
@@ -296,10 +333,7 @@ pub fn replace(
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::entity::{Alias, Entity},
-        *,
-    };
+    use super::{super::entity::Alias, *};
 
     fn group(id: &str, entities: &[&str], groups: &[&str]) -> Arc<Group> {
         let owned = |ids: &[&str]| ids.iter().map(|&id| id.to_owned()).collect();

@@ -2,12 +2,13 @@
 //!
 //! `default` and `response-wrapping` are built in, and `default` can be overwritten. `root` has no text.
 
-use conclave_api::AppState;
-use conclave_catalog::registry::{Record, Records};
+use conclave_api::{AppState, state_time};
+use conclave_catalog::registry::{HistoryView, Record, Records};
 use conclave_service::operations::OperationError;
 use conclave_types::{calendar, name::NamespacePath, plaintext};
 use conclave_vault_policy::{self as policy, GrantedPolicy, Policy, TemplateOptions};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::{
     sync::{
         Arc, OnceLock,
@@ -63,6 +64,28 @@ impl From<PolicyFields> for StoredPolicy {
 
 impl Record for StoredPolicy {
     const KIND: &'static str = "vault policy";
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let mut fields = json!({
+            "policy": self.fields.text,
+            "cas_required": self.fields.cas_required,
+            "allow_slashes_in_identity_templates": self.fields.allows_slashes,
+            "allow_wildcards_in_identity_templates": self.fields.allows_wildcards,
+        });
+        if let Some(expires_ms) = self.fields.expires_ms {
+            fields["expiration"] = state_time::timestamp(expires_ms).to_string().into();
+        }
+        Some(HistoryView::new(
+            "policy",
+            name,
+            format!("sys/policies/acl/{name}"),
+            fields,
+        ))
+    }
+
+    fn built_in_view(&self, name: &str) -> Option<HistoryView> {
+        built_in(name)?.history_view(name)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(&self.fields)

@@ -16,7 +16,7 @@ pub struct FormHints {
     is_required: bool,
     is_secret: bool,
     is_write_only: bool,
-    is_create_only: bool,
+    pub(super) is_create_only: bool,
     is_reset_if_omitted: bool,
 }
 

@@ -10,7 +10,7 @@
 //!
 //! An enforced row cannot be declared without the code that stores its value.
 
-use super::{Class, Field, Fields, VaultError};
+use super::{Class, Field, Fields, Kind, VaultError};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -169,6 +169,18 @@ impl<R: 'static> Table<R> {
     /// The record as a read returns it.
     pub fn render(&self, record: &R) -> BTreeMap<&'static str, Value> {
         self.0.iter().filter_map(|row| row.render_entry(record)).collect()
+    }
+
+    /// The settings as a write that restores the record sends them. A write ignores `null`, so empty ones have their type's form.
+    pub fn writable(&self, record: &R) -> BTreeMap<&'static str, Value> {
+        let is_stored = |field: &Field| matches!(field.class, Class::Enforced | Class::Informational);
+        let rows = self.0.iter();
+        rows.filter(|row| is_stored(&row.field) && !row.field.hints.is_create_only)
+            .filter_map(|row| match (row.render?(record), row.field.kind) {
+                (Value::Null, Kind::Texts) => Some((row.field.name, Value::Array(Vec::new()))),
+                (value, _) => Some((row.field.name, value)),
+            })
+            .collect()
     }
 }
 

@@ -296,6 +296,18 @@ impl TokenParameters {
         Ok(())
     }
 
+    /// Adds these settings to the others of a role or user, in the form of [`Table::writable`].
+    pub fn writable_with(
+        &self,
+        other_settings: impl IntoIterator<Item = (&'static str, Value)>,
+    ) -> BTreeMap<&'static str, Value> {
+        SETTINGS
+            .writable(self)
+            .into_iter()
+            .chain(other_settings)
+            .collect()
+    }
+
     /// The settings as a read of the role or user returns them.
     pub fn render(&self) -> BTreeMap<&'static str, Value> {
         let mut view = SETTINGS.render(self);

@@ -1,5 +1,6 @@
 //! The stored form of a rate limit quota and its scope.
 
+use super::{PATH, ROLE};
 use crate::{
     errors::{VaultError, invalid},
     fields::{
@@ -7,11 +8,12 @@ use crate::{
         codec::{Codec, Flag},
         field, setting,
     },
+    history,
 };
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_types::{plaintext, random::random_bytes};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 /// A limit on the requests of one client address per interval. Fields added later need a default.
@@ -42,11 +44,35 @@ pub(super) struct Scope {
     pub(super) role: String,
 }
 
+impl Scope {
+    fn is_global(&self) -> bool {
+        self.namespace == "root" && self.mount.is_none()
+    }
+}
+
 /// The maximum of `interval` and `block_interval`.
 const INTERVAL_S_MAX: u64 = 366 * 24 * 60 * 60;
 
 impl Record for Quota {
     const KIND: &'static str = "vault quota";
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let mut fields = SETTINGS.writable(self);
+        fields.insert(ROLE, json!(self.scope.role));
+        if self.scope.is_global() {
+            fields.insert(PATH, json!(""));
+        } else {
+            // The path follows a remount, so the record has only IDs. A write without it would make the quota global.
+            let scope = json!({"namespace_id": self.scope.namespace, "mount_accessor": self.scope.mount, "path": self.scope.path});
+            fields.extend([("scope", scope), (history::WITHHELD_FIELDS, json!([PATH]))]);
+        }
+        Some(history::view(
+            "settings",
+            name,
+            format!("sys/quotas/rate-limit/{name}"),
+            fields,
+        ))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
@@ -123,7 +149,7 @@ impl Quota {
             rate: 0.0,
             interval_s: 0,
             block_s: 0,
-            is_inheritable: scope.namespace == "root" && scope.mount.is_none(),
+            is_inheritable: scope.is_global(),
             scope,
         };
         SETTINGS.update(&mut quota, fields)?;

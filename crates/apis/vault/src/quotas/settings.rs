@@ -10,10 +10,11 @@ use crate::{
         codec::{Flag, Texts},
         setting,
     },
+    history,
     routes::RouteSpec,
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::{CorruptRecordError, Record, Records};
+use conclave_catalog::registry::{CorruptRecordError, HistoryView, Record, Records};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
@@ -58,6 +59,16 @@ impl Default for Settings {
 
 impl Record for Settings {
     const KIND: &'static str = "vault quota settings";
+
+    fn history_view(&self, _: &str) -> Option<HistoryView> {
+        const PATH: &str = "sys/quotas/config";
+        Some(history::view(
+            "settings",
+            PATH,
+            PATH.to_owned(),
+            SETTINGS.writable(self),
+        ))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -8,11 +8,12 @@ use super::{
             codec::{Codec, Flag},
             field, setting,
         },
+        history,
         logins::{DeprecatedField, TokenParameters},
     },
     policies::{normalize_names, normalize_policies},
 };
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_identity::jwt::matches_glob;
 use conclave_types::plaintext;
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,19 @@ impl Default for TokenRole {
 impl Record for TokenRole {
     const KIND: &'static str = "token role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, record_name: &str) -> Option<HistoryView> {
+        let (_, name) = record_name.split_once('/')?;
+        let mut fields = self.parameters.writable_with(SETTINGS.writable(self));
+        fields.retain(|field, _| !UNSUPPORTED_FIELDS.contains(field));
+        fields.insert("token_type", self.token_type().into());
+        Some(history::view(
+            "role",
+            name,
+            format!("auth/token/roles/{name}"),
+            fields,
+        ))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
@@ -221,14 +235,17 @@ impl TokenRole {
             view.entry(deprecated_name).or_insert_with(|| json!(0));
         }
         view.extend(SETTINGS.render(self));
-        let token_type = match (self.is_type_open, self.parameters.wants_batch) {
+        view.extend([("name", json!(name)), ("token_type", json!(self.token_type()))]);
+        view
+    }
+
+    fn token_type(&self) -> &'static str {
+        match (self.is_type_open, self.parameters.wants_batch) {
             (true, false) => "default-service",
             (true, true) => "default-batch",
             (false, false) => "service",
             (false, true) => "batch",
-        };
-        view.extend([("name", json!(name)), ("token_type", json!(token_type))]);
-        view
+        }
     }
 }
 

@@ -13,12 +13,13 @@ pub(crate) use tls::Protection;
 
 use crate::names::is_attribute_name;
 use conclave_api::AppState;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
 use conclave_vault::{
     errors::{VaultError, invalid},
     fields::Fields,
+    history,
     logins::{
         TokenParameters,
         login_preconditions::{self, LoginRecord},
@@ -132,6 +133,21 @@ impl Default for Config {
 impl Record for Config {
     const KIND: &'static str = "ldap config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = self.parameters.writable_with(settings::SETTINGS.writable(self));
+        let mut view = history::settings_view(RECORD_NAME, name, fields)?;
+        for (field, secret) in [
+            ("bindpass", &self.bind_password.0),
+            ("client_tls_cert", &self.client_certificate),
+            ("client_tls_key", &self.client_key.0),
+        ] {
+            if !secret.is_empty() {
+                view = view.with_secret(field, secret);
+            }
+        }
+        Some(view)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -2,7 +2,7 @@
 
 use super::codecs::{PolicyDocument, Tags};
 use crate::users::TAG_PREFIX;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_types::plaintext;
 use conclave_vault::{
     errors::VaultError,
@@ -11,6 +11,7 @@ use conclave_vault::{
         codec::{Codec, Millis, Text, Texts},
         field, setting,
     },
+    history,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -82,6 +83,10 @@ pub(crate) struct Role {
 impl Record for Role {
     const KIND: &'static str = "aws role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::named_view("role", "roles", name, SETTINGS.writable(self))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

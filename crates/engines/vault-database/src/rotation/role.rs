@@ -1,15 +1,21 @@
 //! The stored record of a static role, and the records that limit a mount's roles.
 
 use super::{
-    command::Command, progress::Progress, publication::Publication, timing::Timing, worker::stores_new_fields,
+    command::Command,
+    progress::Progress,
+    publication::{self, Publication},
+    role_write::SETTINGS,
+    timing::Timing,
+    worker::stores_new_fields,
 };
-use crate::scope::Scope;
-use conclave_catalog::registry::{Draft, Record};
+use crate::{scope::Scope, statements::hide_passwords};
+use conclave_catalog::registry::{Draft, HistoryView, Record};
 use conclave_cluster::{command::Precondition, model::SecretId};
 use conclave_service::operations::{OperationError, Operations};
 use conclave_types::{name::StorePath, plaintext};
-use conclave_vault::listing::LISTED_MAX;
+use conclave_vault::{history, listing::LISTED_MAX};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -19,10 +25,12 @@ const ROLES_MAX: u32 = 10_000;
 
 /// Implements [`Record`] for a JSON record in a mount's directory.
 macro_rules! json_record {
-    ($record:ty, $kind:literal) => {
+    ($record:ty, $kind:literal $(, $view:item)?) => {
         impl Record for $record {
             const KIND: &'static str = $kind;
             const ARE_MANY: bool = true;
+
+            $($view)?
 
             fn write(&self) -> Zeroizing<Vec<u8>> {
                 plaintext::json(self)
@@ -72,7 +80,23 @@ pub(super) struct StaticRole {
     pub has_logged_in: bool,
     pub publication: Option<Publication>,
 }
-json_record!(StaticRole, "database static role");
+json_record!(
+    StaticRole,
+    "database static role",
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let mut fields = SETTINGS.writable(&self.settings);
+        let destination = self.publication.as_ref().map_or("", Publication::written_path);
+        fields.insert(publication::FIELD, destination.into());
+        // Writing an earlier state of the role could rotate the account's password.
+        fields.insert(history::WITHHELD_FIELDS, json!(["password"]));
+        let view = history::named_view("role", "static-roles", name, fields)?;
+        Some(hide_passwords(
+            view,
+            "rotation_statements",
+            &self.settings.statements,
+        ))
+    }
+);
 
 impl StaticRole {
     pub(super) fn usernames(&self) -> impl Iterator<Item = &str> {

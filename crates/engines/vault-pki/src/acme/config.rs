@@ -6,7 +6,7 @@ use crate::{
     scope::Scope,
 };
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::{
     apply::CLUSTER_SETTINGS,
     model::Action::{Info, Put},
@@ -23,6 +23,7 @@ use conclave_vault::{
         Fields, Kind, Table,
         codec::{Codec, Flag, Millis, Text, Texts},
     },
+    history,
     logins::{names::is_valid_name, networks, records},
     routes::RouteSpec,
     setting,
@@ -143,6 +144,10 @@ impl Default for AcmeConfig {
 impl Record for AcmeConfig {
     const KIND: &'static str = "acme config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::settings_view("config/acme", name, SETTINGS.writable(self))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -3,7 +3,7 @@
 use super::{audit_lookup, history::History};
 use crate::scope::Scope;
 use conclave_api::{ApiResponse, AppState};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_types::plaintext;
@@ -17,6 +17,7 @@ use conclave_vault::{
         codec::{Codec, Flag},
         field, setting,
     },
+    history,
     logins::records,
     routes::RouteSpec,
     times::parse_duration,
@@ -202,6 +203,10 @@ impl CrlConfig {
 impl Record for CrlConfig {
     const KIND: &'static str = "pki crl config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::settings_view("config/crl", name, SETTINGS.writable(self))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

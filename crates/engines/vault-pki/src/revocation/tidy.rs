@@ -5,7 +5,7 @@ use super::{
     config::{self, RECORD_NAME},
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::Action;
 use conclave_types::plaintext;
 use conclave_vault::{
@@ -14,6 +14,7 @@ use conclave_vault::{
     envelope,
     errors::VaultError,
     fields::{Field, Fields, Kind, field},
+    history,
     logins::records,
     policies::expiry_clock_ms,
     routes::RouteSpec,
@@ -91,6 +92,12 @@ struct AutoTidy(Map<String, Value>);
 impl Record for AutoTidy {
     const KIND: &'static str = "pki auto-tidy config";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let mut view = history::settings_view("config/auto-tidy", name, [])?;
+        view.fields = self.view();
+        Some(view)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -4,13 +4,16 @@ use super::{
     name_rules::Patterns,
     settings::{
         ANY_KEY_TYPE, BACKDATING_MS, CN_VALIDATIONS, QualifiedPolicy, RoleSettings, SERIAL_FROM_BOTH,
-        SERIAL_FROM_FIELD, texts,
+        SERIAL_FROM_FIELD, SETTINGS, texts,
     },
 };
 use crate::errors::key_error;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_types::plaintext;
-use conclave_vault::errors::{Reason, VaultError, invalid, rejected};
+use conclave_vault::{
+    errors::{Reason, VaultError, invalid, rejected},
+    history,
+};
 use conclave_x509::{
     KeyKind, KeyUsage, Oid, OtherName, Policy, Subject, SubjectKey, parse_time, sort_extended_key_usages,
 };
@@ -51,6 +54,10 @@ impl Deref for Role {
 impl Record for Role {
     const KIND: &'static str = "pki role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::named_view("role", "roles", name, SETTINGS.writable(&self.settings))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(&self.settings)

@@ -9,7 +9,7 @@ use crate::{
     issuers::DEFAULT,
     one_time_passwords,
 };
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_types::plaintext;
 use conclave_vault::{
     errors::{VaultError, invalid},
@@ -18,6 +18,7 @@ use conclave_vault::{
         codec::{Flag, Millis, Text},
         field, setting,
     },
+    history,
     logins::names::is_valid_name,
 };
 use conclave_vault_policy::is_template;
@@ -62,6 +63,10 @@ pub(crate) struct Role {
 impl Record for Role {
     const KIND: &'static str = "ssh role";
     const ARE_MANY: bool = true;
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        history::named_view("role", "roles", name, SETTINGS.writable(self))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
