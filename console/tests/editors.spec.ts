@@ -135,8 +135,9 @@ test("importing the .env file of a directory changes nothing in it", async ({ pa
   for (const [name, value] of Object.entries(values)) await cluster.put(`round-trip/env/${name}`, value);
   const before = await describe();
   const buffer = Buffer.from(await cluster.shell("conclave export --prefix round-trip/env/"));
-  await logIn(page, cluster, "ada", "/secrets/secret/round-trip/env/");
-  await button(page, "Import .env").click();
+  await logIn(page, cluster, "ada", "/secrets");
+  await button(page, "Import a file").click();
+  await page.getByLabel("Directory").fill("round-trip/env/");
   await page.locator("input[type=file]").setInputFiles({ name: ".env", mimeType: "text/plain", buffer });
   await button(page, "Preview").click();
   await button(page, "Import 4 variables").click();
@@ -159,7 +160,7 @@ test("a name with a misplaced slash is explained before it is sent", async ({ pa
   }
   await button(page, "Cancel").click();
   await confirmDialog(page, "Discard");
-  await button(page, "Import .env").click();
+  await button(page, "Import a file").click();
   await page.getByLabel("Directory").fill("/app/");
   await expect(page.getByRole("dialog")).toContainText("cannot start with a slash");
 });

@@ -353,8 +353,9 @@ test("metadata is edited, and the shown command does the same", async ({ page, c
 test("a .env file is previewed and imported without reading a value", async ({ page, cluster }) => {
   await cluster.put("env/SAME", "1");
   await cluster.put("env/CHANGED", "old");
-  await logIn(page, cluster, "ada", "/secrets/secret/env/");
-  await button(page, "Import .env").click();
+  await logIn(page, cluster, "ada", "/secrets");
+  await button(page, "Import a file").click();
+  await page.getByLabel("Directory").fill("env/");
   async function preview(text: string) {
     await page
       .locator("input[type=file]")
@@ -369,6 +370,7 @@ test("a .env file is previewed and imported without reading a value", async ({ p
   await button(page, "Import 3 variables").click();
   await expect(page.getByRole("dialog").locator(".badge")).toHaveText(["Unchanged", "Changed", "Created"]);
   await confirmDialog(page, "Done");
+  await visit(page, "/secrets/secret/env/");
   await expect(page.getByRole("table").getByRole("link")).toHaveText(["CHANGED", "NEW", "SAME"]);
   expect(await readCount(cluster, "env/*")).toBe(0);
   expect([String(await cluster.get("env/CHANGED")), String(await cluster.get("env/NEW"))]).toEqual(["a\nb", "$HOME"]);
@@ -380,6 +382,7 @@ test("a user with few permissions sees only what they may use", async ({ page, c
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
     "Overview",
     "Secrets",
+    "History",
     "Access",
   ]);
   await expect(page.locator(".row-target")).toHaveText(["secret", "dev", "staging"]);

@@ -5,6 +5,7 @@ const PHRASES = {
   rejectedOrigin: ORIGINS_SETTING,
   rejectedPageOrigin: "origin",
   otherActiveVersion: "another version is active",
+  changedState: "has changed since it was reviewed",
   checkAndSet: "check-and-set",
   keyExisted: "already existed",
 };

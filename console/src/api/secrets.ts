@@ -2,6 +2,7 @@
 
 import { type Bytes, fromBase64, toBase64 } from "../lib/bytes";
 import { native } from "./client";
+import { type ChangeLabel, changeHeaders } from "./history";
 
 /** A secret, or with a name that is empty or ends in a slash, a directory. */
 export interface SecretRef {
@@ -39,6 +40,8 @@ export interface SecretInfo {
   cas_required: boolean;
   version_ttl_ms: number | null;
   is_protected: boolean;
+  /** Any change of the secret changes it. A move or a deletion names it. An older node sends none. */
+  state?: string;
   /** In ascending order. */
   versions: VersionInfo[];
 }
@@ -123,6 +126,12 @@ function call<T>(route: string, secret: SecretRef, fields: object = {}, signal?:
   return native(`store/${route}`, { body: { location: locationOf(secret), secret: secret.name, ...fields }, signal });
 }
 
+/** A step of a change that has several. */
+export function changeSecret<T>(route: string, secret: SecretRef, fields: object, label: ChangeLabel): Promise<T> {
+  const body = { location: locationOf(secret), secret: secret.name, ...fields };
+  return native(`store/${route}`, { body, headers: changeHeaders(label) });
+}
+
 export function searchSecrets(query: string, limit: number, signal: AbortSignal) {
   return native<{ matches: SecretMatch[]; has_more: boolean }>("store/search", { body: { query, limit }, signal });
 }
@@ -153,17 +162,28 @@ export async function readValue(secret: SecretRef, version?: number): Promise<{ 
 }
 
 /** `cas` is the version that must be active, or 0 for none. */
-export function writeValue(secret: SecretRef, bytes: Bytes, options: { activate: boolean; cas: number | undefined }) {
-  return call<VersionWritten>("put", secret, { value: toBase64(bytes), ...options });
+export function writeValue(
+  secret: SecretRef,
+  bytes: Bytes,
+  options: { activate: boolean; cas: number | undefined },
+  label?: ChangeLabel,
+): Promise<VersionWritten> {
+  const fields = { value: toBase64(bytes), ...options };
+  return label ? changeSecret("put", secret, fields, label) : call("put", secret, fields);
 }
 
 /** The limit of `env/parse`. */
 const ENV_FILE_BYTES_MAX = 256 << 10;
 
-/** The variables of a .env file, as the CLI's parser reads them. Nothing is stored. */
+/** By its extension. Any other file is a .env file. */
+export function fileFormat({ name }: File): "json" | "yaml" | undefined {
+  return /\.json$/i.test(name) ? "json" : /\.ya?ml$/i.test(name) ? "yaml" : undefined;
+}
+
+/** The variables of a .env, JSON or YAML file, as the CLI's parser reads them. Nothing is stored. */
 export async function parseEnvFile(file: File): Promise<{ name: string; bytes: Bytes; warning: string | null }[]> {
   if (file.size > ENV_FILE_BYTES_MAX) throw new Error("the file has more than 256 KiB. Import it with the CLI");
-  const body = { file: toBase64(new Uint8Array(await file.arrayBuffer())) };
+  const body = { file: toBase64(new Uint8Array(await file.arrayBuffer())), format: fileFormat(file) };
   type Parsed = { variables: { name: string; value: string; warning: string | null }[] };
   const { variables } = await native<Parsed>("env/parse", { body });
   if (variables.length === 0) throw new Error("the file has no variables");

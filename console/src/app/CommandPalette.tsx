@@ -7,7 +7,7 @@ import { printedPath } from "../api/names";
 import { useSession } from "../api/session";
 import { Icon, type IconNode, Kbd, type MenuItem, SafeText, Spinner, useModal } from "../components";
 import { sentence } from "../lib/format";
-import { href, navigate } from "../lib/router";
+import { followLink, href } from "../lib/router";
 import { useNameSearch } from "../pages/people/search";
 import { pathHref, secretHref } from "../pages/secrets/paths";
 import { MatchedPath, unlistedPaths, useSecretSearch } from "../pages/secrets/search";
@@ -30,7 +30,7 @@ export function CommandPalette({ accountItems, onClose }: { accountItems: readon
   const search = useSecretSearch(typed, MATCHES_SHOWN);
   const query = typed.trim();
   const names = useNameSearch(query);
-  const open = (url: string) => () => navigate(url);
+  const open = (url: string) => () => followLink(url);
 
   const { caller } = useSession();
   const pages = offeredSections(caller).flatMap(({ label, segment, icon, subpages }) => [

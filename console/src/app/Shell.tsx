@@ -8,7 +8,7 @@ import { displayName, logOut, useSession } from "../api/session";
 import { Badge, confirmDiscard, Icon, Kbd, Menu, pageNotice, SafeText, toast } from "../components";
 import { isShortcut, toError, useShortcut } from "../lib/hooks";
 import { useObservable } from "../lib/observable";
-import { href, navigate, useRoute } from "../lib/router";
+import { followLink, href, useRoute } from "../lib/router";
 import { discardKeptWork, hasUnsavedWork } from "../lib/unsaved";
 import { CommandPalette } from "./CommandPalette";
 import { AccountDialog, PALETTE_KEY, ShortcutsDialog } from "./HelpDialogs";
@@ -128,7 +128,7 @@ function Navigation({ sections }: { sections: readonly Section[] }) {
         items={overflow.map(({ segment, label, icon }) => ({
           label,
           icon,
-          onSelect: () => navigate(href(`/${segment}`)),
+          onSelect: () => followLink(href(`/${segment}`)),
         }))}
       >
         <Icon icon={Ellipsis} />
@@ -154,7 +154,7 @@ function useGlobalKeys(sections: readonly Section[], togglePalette: () => void):
       isAfterG = event.key === "g" && isShortcut(event);
       if (section) {
         event.preventDefault();
-        navigate(href(`/${section.segment}`));
+        followLink(href(`/${section.segment}`));
       } else if (event.key === "k" && (event.metaKey || event.ctrlKey)) {
         event.preventDefault();
         // Leaving the page would discard what was typed into an open dialog.

@@ -7,6 +7,7 @@ import {
   Cloud,
   Database,
   FileLock,
+  History,
   House,
   IdCard,
   KeyRound,
@@ -102,6 +103,7 @@ export const SECTIONS: readonly Section[] = [
       ["OIDC clients", "/identity/clients"],
     ],
   }),
+  section("History", History, "y", async () => (await import("../pages/history/HistoryPage")).HistoryPage),
   section("Audit", ScrollText, "a", async () => (await import("../pages/audit/AuditPage")).AuditPage, {
     isOffered: (caller) => caller.can_audit,
   }),

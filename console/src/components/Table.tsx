@@ -1,7 +1,7 @@
 import type { ComponentChildren, RefObject } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useScrollFocus } from "../lib/hooks";
-import { navigate } from "../lib/router";
+import { followLink } from "../lib/router";
 
 /** `--row-height` in tokens.css. */
 const ROW_HEIGHT_PX = 40;
@@ -11,6 +11,8 @@ const BLOCK_ROWS = 16;
 export interface Column<T> {
   /** An empty header is for a column of row actions. */
   header: string;
+  /** A control that replaces the header, such as a checkbox. A first column with one leaves the row's link to the second. */
+  control?: ComponentChildren;
   cell: (row: T) => ComponentChildren;
   /** A CSS width, such as `120px` or `30%`. */
   width?: string;
@@ -51,16 +53,18 @@ function Rows<T>({ label, rows, rowKey, rowHref, onRowClick, windowed, ...props 
   useLayoutEffect(() => {
     if (end >= rows.length) props.onEndReached?.();
   }, [end, rows.length]);
+  const linkIndex = columns[0]?.control ? 1 : 0;
   const classes = columns.map(({ align, from }) => `${align ?? ""} ${from ? `from-${from}` : ""}`);
 
   function onClick(event: MouseEvent, row: T) {
-    const isOnControl = event.target instanceof Element && event.target.closest("a, button, label, dialog, [popover]");
+    const controls = "a, button, label, textarea, dialog, [popover]";
+    const isOnControl = event.target instanceof Element && event.target.closest(controls);
     if (isOnControl || getSelection()?.type === "Range") return;
     const url = rowHref?.(row);
-    if (url) navigate(url);
+    if (url) followLink(url);
     else onRowClick?.(row);
   }
-  function firstCell(row: T, content: ComponentChildren) {
+  function linkCell(row: T, content: ComponentChildren) {
     const url = rowHref?.(row);
     if (url) {
       return (
@@ -87,9 +91,9 @@ function Rows<T>({ label, rows, rowKey, rowHref, onRowClick, windowed, ...props 
       >
         <thead>
           <tr>
-            {columns.map(({ header, width }, index) => (
+            {columns.map(({ header, control, width }, index) => (
               <th scope="col" class={classes[index]} style={{ width }}>
-                {header || <span class="visually-hidden">Actions</span>}
+                {control || header || <span class="visually-hidden">Actions</span>}
               </th>
             ))}
           </tr>
@@ -103,7 +107,7 @@ function Rows<T>({ label, rows, rowKey, rowHref, onRowClick, windowed, ...props 
               onClick={(event) => onClick(event, row)}
             >
               {columns.map(({ cell }, index) => (
-                <td class={classes[index]}>{index === 0 ? firstCell(row, cell(row)) : cell(row)}</td>
+                <td class={classes[index]}>{index === linkIndex ? linkCell(row, cell(row)) : cell(row)}</td>
               ))}
             </tr>
           ))}

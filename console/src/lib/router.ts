@@ -41,6 +41,12 @@ export function navigate(url: string, { replace = false } = {}): void {
   if (location.pathname !== previousPath) scrollTo(0, 0);
 }
 
+/** Navigates as a click on a link does: it asks first if an editor has unsaved changes. */
+export function followLink(url: string): void {
+  if (!hasOpenWork()) navigate(url);
+  else void closeOpenWork().then((isClosed) => isClosed && navigate(url));
+}
+
 /** Changes query parameters of the current URL. By default it adds no history entry. */
 export function setQuery(values: QueryValues, { replace = true } = {}): void {
   navigate(hrefWithQuery(values), { replace });
@@ -64,9 +70,7 @@ export function startRouter(): void {
     if (!link || event.defaultPrevented || isModified || link.target || link.hasAttribute("download")) return;
     if (link.origin !== location.origin || link.hash || !link.pathname.startsWith(`${BASE}/`)) return;
     event.preventDefault();
-    const url = link.pathname + link.search;
-    if (!hasOpenWork()) navigate(url);
-    else void closeOpenWork().then((isClosed) => isClosed && navigate(url));
+    followLink(link.pathname + link.search);
   });
 }
 

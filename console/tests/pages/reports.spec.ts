@@ -93,8 +93,8 @@ test("a secret's tabs show its history, its consumers and who has access", async
   await logIn(page, cluster, "grace", "/secrets/secret/prod/checkout/database");
   const openTab = (name: string) =>
     page.getByRole("navigation", { name: "Sections" }).getByRole("link", { name }).click();
-  await openTab("History");
-  const history = page.getByRole("list", { name: "History" }).getByRole("listitem");
+  await openTab("Activity");
+  const history = page.getByRole("list", { name: "Activity" }).getByRole("listitem");
   await expect(history.filter({ hasText: "role:reporting read version 3" })).toHaveCount(1);
   await page.getByRole("radio", { name: "Changes" }).check();
   await expect(history.filter({ hasText: "user:ada wrote version" })).toHaveCount(4);
@@ -128,7 +128,7 @@ test("the tabs of a secret whose name has an asterisk show no other secret", asy
   for (const name of ["starred/*", "starred/other"]) await cluster.put(name, "1");
   await cluster.get("starred/other");
   await logIn(page, cluster, "grace", "/secrets/secret/starred/*?tab=history");
-  await expect(page.getByRole("list", { name: "History" }).getByRole("listitem")).toHaveText([/wrote version 1/]);
+  await expect(page.getByRole("list", { name: "Activity" }).getByRole("listitem")).toHaveText([/wrote version 1/]);
   await page.getByRole("link", { name: "Consumers" }).click();
   await expect(page.getByText("No consumers")).toBeVisible();
 });

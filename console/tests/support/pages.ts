@@ -2,6 +2,7 @@
 export const PAGES = [
   "/overview",
   "/secrets",
+  "/secrets/secret/prod/checkout/",
   "/secrets/secret/prod/checkout/database",
   "/secrets/secret/prod/checkout/database?tab=history",
   "/secrets/secret/prod/checkout/database?tab=consumers",
@@ -34,6 +35,8 @@ export const PAGES = [
   "/identity/introspect",
   "/identity/clients",
   "/share/new",
+  "/history",
+  "/history?mount=secret/&prefix=prod/",
   "/audit",
   "/audit?view=all",
   "/reports/exposure?identity=role:checkout",

@@ -25,6 +25,7 @@ import { type Resource, useResource } from "../../lib/hooks";
 import { navigate, useRoute } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { trimSlashes } from "../../lib/vaultLinks";
+import { historyItem, objectHistoryHref } from "../history/links";
 import type { Frame } from "./Collection";
 import {
   ANY_METHOD,
@@ -197,6 +198,7 @@ function AuthMethod({ mount, offered }: { mount: Mount; offered: MethodTab[] }) 
           icon: SlidersHorizontal,
           onSelect: () => openForm("tune"),
         },
+        historyItem(objectHistoryHref({ namespace, kind: "mount", name: mount.path })),
         !isTokenMethod(mount) &&
           !!can?.(mountPath, "delete") && {
             label: "Remove",

@@ -22,6 +22,7 @@ import {
 } from "../../components";
 import { useResource } from "../../lib/hooks";
 import { hrefWithQuery, type QueryValues, setQuery, useRoute } from "../../lib/router";
+import { HistoryButton, objectHistoryHref } from "../history/links";
 import { RowName, useRowFilter } from "./parts";
 import {
   formHref,
@@ -75,6 +76,8 @@ export interface CollectionKind {
   readAll?: (namespace: string, signal?: AbortSignal) => Promise<Map<string, Settings>>;
   /** The one that always exists, and cannot be deleted. */
   builtIn?: { name: string; isEditable: boolean };
+  /** How history names these objects, if it records them. */
+  history?: { kind: string; mount?: string };
   /** The command that shows one, such as `identity client show`. By default `api read`. */
   showCommand?: string;
   /** The settings that the drawer does not list, because `summary` or `details` shows them. */
@@ -282,6 +285,7 @@ function ObjectDrawer({ kind, parameter, name, onChanged }: ObjectProps & { name
   }
   const builtIn = kind.builtIn?.name === name ? kind.builtIn : undefined;
   const buttons = [
+    kind.history && <HistoryButton href={objectHistoryHref({ namespace, name, ...kind.history })} />,
     !builtIn && can?.(path, "delete") && (
       <Button icon={Trash2} onClick={remove}>
         Delete

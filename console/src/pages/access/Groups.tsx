@@ -21,6 +21,7 @@ import {
 import { formatNumber, formatTime, plural } from "../../lib/format";
 import { type Resource, useResource } from "../../lib/hooks";
 import { hrefWithQuery, setQuery, useRoute } from "../../lib/router";
+import { HistoryButton, objectHistoryHref } from "../history/links";
 import { GainsAndLosses, previewChange } from "../tasks/effective";
 import { authMountsIn } from "./methods";
 import { Badges, Code, PolicyBadges, RowName, useRowFilter } from "./parts";
@@ -327,6 +328,7 @@ function GroupDrawer({ id, group, groups, entities, onChanged }: GroupProps & { 
       cli={command("group show", operand(group.name))}
       footer={
         <>
+          <HistoryButton href={objectHistoryHref({ namespace, kind: "group", name: group.name })} />
           {can?.(path, "delete") && (
             <Button icon={Trash2} onClick={remove}>
               Delete

@@ -1,6 +1,6 @@
 // The secrets engines of a namespace, and the removed mounts that can still be restored.
 
-import { Database, History, Pencil, Plus, Trash2 } from "lucide";
+import { Database, ListOrdered, Pencil, Plus, Trash2 } from "lucide";
 import { native } from "../../api/client";
 import { type EngineKind, ofKind } from "../../api/kinds";
 import {
@@ -35,6 +35,7 @@ import { useResource } from "../../lib/hooks";
 import { setQuery, useRoute } from "../../lib/router";
 import { command, option } from "../../lib/shell";
 import { trimSlashes } from "../../lib/vaultLinks";
+import { historyItem, objectHistoryHref } from "../history/links";
 import { directoryHref, engineHref } from "../secrets/paths";
 import { SplitBanner } from "../secrets/SplitBanner";
 import { Expiry, RowName } from "./parts";
@@ -135,9 +136,10 @@ export function Mounts() {
         mount.kv_version === 2 &&
           !!can?.(`${mount.path}config`, "update") && {
             label: "Rules for versions",
-            icon: History,
+            icon: ListOrdered,
             onSelect: open(mount, "rules"),
           },
+        historyItem(objectHistoryHref({ namespace, kind: "mount", name: mount.path })),
         !!can?.(routeOf(mount), "delete") && {
           label: "Remove",
           icon: Trash2,

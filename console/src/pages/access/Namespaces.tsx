@@ -7,6 +7,7 @@ import { loadMounts } from "../../api/mounts";
 import { Async, Button, Card, Cli, confirm, EmptyState, Menu, SafeText, Table, toast } from "../../components";
 import { useResource } from "../../lib/hooks";
 import { href, setQuery, useRoute } from "../../lib/router";
+import { historyItem, objectHistoryHref } from "../history/links";
 import { Badges, RowName, useRowFilter } from "./parts";
 import { removedKeys } from "./requests";
 import { readSettings, requireUnused, SettingsDialog, useOpenForm, writeSettings } from "./SettingsDialog";
@@ -44,7 +45,7 @@ export function Namespaces() {
     const isRemoved = await confirm({
       title: `Remove the namespace ${fullPath(name)}?`,
       message:
-        "This cannot be undone. Its tokens are revoked immediately, and its secrets, policies and auth methods are lost.",
+        "Its tokens are revoked immediately. An operator can restore it with the CLI for seven days. Then its secrets, policies and auth methods are destroyed.",
       confirmLabel: "Remove",
       isDangerous: true,
       typeToConfirm: fullPath(name),
@@ -59,6 +60,7 @@ export function Namespaces() {
       label={`Actions for ${name}`}
       items={[
         !!can?.(ANY_NAMESPACE, "patch") && { label: "Edit", icon: Pencil, onSelect: () => open(name) },
+        historyItem(objectHistoryHref({ namespace, kind: "namespace", name })),
         !!can?.(ANY_NAMESPACE, "delete") && {
           label: "Remove",
           icon: Trash2,

@@ -26,6 +26,7 @@ import { encodeText } from "../../lib/bytes";
 import { plural, sentence } from "../../lib/format";
 import { useAction, useDebounced, useResource } from "../../lib/hooks";
 import { isInvisible, visibleText } from "../../lib/invisible";
+import { HistoryButton, objectHistoryHref } from "../history/links";
 import { DiffView } from "../secrets/DiffView";
 import { GainsAndLosses, previewChange } from "../tasks/effective";
 import { CodeEditor, moveCaret } from "./CodeEditor";
@@ -256,6 +257,7 @@ function Editing({
               Who has it
             </Button>
           )}
+          {!isNew && <HistoryButton variant="ghost" href={objectHistoryHref({ namespace, kind: "policy", name })} />}
           {canDelete && (
             <Button variant="ghost" icon={Trash2} label="Delete the policy" onClick={() => removal.run()} />
           )}

@@ -31,6 +31,13 @@ const COLUMNS: Record<MethodList["columns"][number], Column<Settings>> = {
   stsRole: { header: "IAM role", width: "60%", cell: ({ sts_role }) => <Code text={String(sts_role)} /> },
 };
 
+function historyOf({ kind, path }: Mount, { noun }: MethodList) {
+  // Token roles belong to their namespace.
+  if (kind === "token") return { kind: "role" };
+  const isMapping = kind === "ldap" || kind === "github";
+  return { kind: isMapping ? "mapping" : noun === "account" ? "settings" : noun, mount: path };
+}
+
 export function Roles({ mount, list, frame }: { mount: Mount; list: MethodList; frame: Frame }) {
   const { caller } = useSession();
   const { icon, label } = methodOf(mount);
@@ -42,6 +49,7 @@ export function Roles({ mount, list, frame }: { mount: Mount; list: MethodList; 
         ...list,
         path: mount.path + list.segment,
         icon,
+        history: historyOf(mount, list),
         context: `${label} · ${mount.path}`,
         columns: list.columns.map((column) => COLUMNS[column]),
         initial: list.initial?.(mount),

@@ -8,6 +8,7 @@ import { task } from "../../api/tasks";
 import { Badge, Banner, Button, Card, Menu, Page, Properties, type Property } from "../../components";
 import { useResource } from "../../lib/hooks";
 import { navigate, useRoute } from "../../lib/router";
+import { HistoryButton, objectHistoryHref } from "../history/links";
 import { EffectiveCard } from "../tasks/effective";
 import { AccessList } from "../tasks/inputs";
 import { activityItems, CredentialsCard, LastUsed, LeasesCard, type LiveView, PoliciesCard } from "../tasks/live";
@@ -63,6 +64,14 @@ export function AppPage() {
       actions={
         resource.data && (
           <>
+            <HistoryButton
+              href={objectHistoryHref({
+                namespace: scope.namespace,
+                kind: "role",
+                mount: live?.application.mount,
+                name,
+              })}
+            />
             {app?.login.method === "approle" && (
               <Button icon={KeyRound} onClick={() => setDialog("secret-id")}>
                 New secret ID

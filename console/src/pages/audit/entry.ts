@@ -39,6 +39,8 @@ export interface AuditEntry {
   request_id: string | null;
   node: string | null;
   detail: string | null;
+  /** What changed in the configuration, such as `member ada added`. */
+  summary?: string;
   effect?: string;
   decided_by?: string;
   decision_id?: string;
@@ -151,7 +153,8 @@ export function entryDetail(entry: AuditEntry): string {
       // It is not a receipt, so it is shown as it is.
     }
   }
-  const detail = entry.paths ? `${entry.detail}: ${entry.paths.join(", ")}` : entry.detail;
+  const addition = entry.paths?.join(", ") ?? entry.summary;
+  const detail = addition ? `${entry.detail}: ${addition}` : entry.detail;
   return [detail, decision(entry)].filter(Boolean).join("; ");
 }
 

@@ -31,6 +31,7 @@ import {
 } from "../access/SettingsDialog";
 import { useCapabilities, useScope } from "../access/scope";
 import { isEmpty, labelOf, type Settings } from "../access/settings";
+import { HistoryButton, objectHistoryHref } from "../history/links";
 import { caHref } from "./links";
 import { type Engine, isRoleName, loadRoles, type OpenMount } from "./model";
 
@@ -159,6 +160,7 @@ function RoleDrawer({ mount, name, onDeleted }: { mount: OpenMount; name: string
   const buttons = (
     <>
       {can?.(route, "delete") && <Button icon={Trash2} label="Delete the role" onClick={remove} />}
+      <HistoryButton href={objectHistoryHref({ namespace: mount.namespace, kind: "role", mount: mount.path, name })} />
       {mount.can("inventory", "read") && <Button href={caHref(mount, { role: name })}>Its certificates</Button>}
       {uses.some((path) => can?.(path, "update")) && (
         <Button href={caHref(mount, { tab: "issue", role: name })}>Use it</Button>

@@ -30,6 +30,7 @@ import {
 } from "../access/SettingsDialog";
 import { listKeys, operand, useCapabilities, useScope } from "../access/scope";
 import type { Settings } from "../access/settings";
+import { HistoryButton, objectHistoryHref } from "../history/links";
 import { CredentialsDialog } from "./CredentialsDialog";
 import { describeSettings, LABELS } from "./describe";
 import { engineCommand, isObjectName, type OpenMount } from "./model";
@@ -162,6 +163,9 @@ function ObjectDrawer({ name, onDeleted, ...props }: ObjectsProps & { name: stri
   const buttons = (
     <>
       {can?.(route, "delete") && <Button icon={Trash2} label={`Delete the ${kind.noun}`} onClick={remove} />}
+      {kind.noun !== "connection" && (
+        <HistoryButton href={objectHistoryHref({ namespace, kind: "role", mount: mount.path, name })} />
+      )}
       {rotationRoute && can?.(rotationRoute, "update") && <Button onClick={() => rotate(rotationRoute)}>Rotate</Button>}
       {canRead && can?.(route, "update") && (
         <Button icon={Pencil} href={formHref("edit")}>

@@ -15,6 +15,7 @@ import { ROUTES } from "./routes";
 export const TOKEN_ROLES: CollectionKind = {
   path: ROUTES.role,
   noun: "role",
+  history: { kind: "role" },
   icon: IdCard,
   purpose: "A role sets the key, audience and claims of the identity tokens that callers get for themselves.",
   context: "Role for identity tokens",

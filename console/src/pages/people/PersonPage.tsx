@@ -1,13 +1,15 @@
 // One person: their logins, groups, access, live credentials and last activity.
 
-import { KeyRound, Link, Trash2, Unlink, UserCheck, UserX } from "lucide";
+import { History, KeyRound, Link, Trash2, Unlink, UserCheck, UserX } from "lucide";
 import { useState } from "preact/hooks";
+import { vault } from "../../api/client";
 import { useSession } from "../../api/session";
 import { storeRuledOut } from "../../api/storage";
 import { task } from "../../api/tasks";
 import { Badge, Banner, Button, Card, Menu, Page, Properties, SafeText, Time } from "../../components";
 import { useResource } from "../../lib/hooks";
 import { navigate, setQuery, useRoute } from "../../lib/router";
+import { historyItem, objectHistoryHref } from "../history/links";
 import { EffectiveCard } from "../tasks/effective";
 import { activityItems, CredentialsCard, LastUsed, LeasesCard, type LiveView, PoliciesCard } from "../tasks/live";
 import { PlanDialog } from "../tasks/PlanDialog";
@@ -71,9 +73,22 @@ export function PersonPage() {
   const offboardHref = scope.href("/people/offboard", { id: person.id });
   const isSelf = person.id === caller.identity?.entity_id;
   const users = person.logins.filter(({ method, mount }) => method === "userpass" && mount);
+  const { namespace } = scope;
+  async function openHistory() {
+    // History has the entity's name, which need not be the one that is shown.
+    const route = `identity/entity/id/${person.id}`;
+    const entity =
+      hasEntity(person) && (await vault<{ data: { name: string } }>(route, { namespace }).catch(() => undefined));
+    const name = entity ? entity.data.name : person.name;
+    navigate(objectHistoryHref({ namespace, kind: hasEntity(person) ? "person" : "user", name }));
+  }
   const userItems = users.flatMap((login) => {
     const suffix = users.length > 1 ? ` at ${login.mount}` : "";
     return [
+      {
+        ...historyItem(objectHistoryHref({ namespace, kind: "user", mount: login.mount, name: login.name })),
+        label: `History of the user${suffix}`,
+      },
       { label: `Reset password${suffix}`, icon: KeyRound, onSelect: () => setDialog({ kind: "password", login }) },
       {
         label: `Remove user${suffix}`,
@@ -97,6 +112,9 @@ export function PersonPage() {
       cli={[{ label: "Show this person", command: scope.command("user show", person.id) }]}
       actions={
         <>
+          <Button icon={History} onClick={openHistory}>
+            History
+          </Button>
           {person.is_disabled ? (
             <Button icon={UserCheck} onClick={() => setDialog({ kind: "enable" })}>
               Enable

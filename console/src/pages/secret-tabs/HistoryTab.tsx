@@ -29,7 +29,7 @@ import { filtersFor } from "./selection";
 import "./secret-tabs.css";
 
 const VIEWS: { value: string; label: string; filters: Filters; empty: string }[] = [
-  { value: "", label: "Activity", filters: { action: `get,${CHANGE_ACTIONS}` }, empty: "No reads or changes" },
+  { value: "", label: "All", filters: { action: `get,${CHANGE_ACTIONS}` }, empty: "No reads or changes" },
   { value: "changes", label: "Changes", filters: { action: CHANGE_ACTIONS }, empty: "No changes" },
   { value: "reads", label: "Reads", filters: { action: "get" }, empty: "No one has read this secret" },
   { value: "denied", label: "Denied", filters: { outcome: "denied" }, empty: "No request was denied" },
@@ -67,7 +67,7 @@ export function HistoryTab(secret: SecretRef & { info?: { updated_ms: number } |
           </EmptyState>
         )}
         {!!entries?.length && (
-          <ol class="timeline" aria-label="History">
+          <ol class="timeline" aria-label="Activity">
             {entries.map((entry) => (
               <Event key={entry.id} entry={entry} onOpen={() => setOpened(entry)} />
             ))}

@@ -1,4 +1,4 @@
-// The search field and the tree: of all mounts, or of one directory.
+// The search field, and the tree of all mounts or the editor of one directory.
 
 import { Columns3, FileUp, FolderOpen, KeyRound, Lock, Plus, SearchX } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -20,8 +20,11 @@ import {
 } from "../../components";
 import { plural } from "../../lib/format";
 import { useDebounced, useResource, useShortcut } from "../../lib/hooks";
-import { navigate, setQuery, useRoute } from "../../lib/router";
+import { followLink, setQuery, useRoute } from "../../lib/router";
 import { looksLikeCredential } from "../audit/filters";
+import { DirectoryEditor } from "../directory/DirectoryEditor";
+import { useDirectoryDraft } from "../directory/draft";
+import { HistoryButton, secretsHistoryHref } from "../history/links";
 import { breadcrumbs } from "./breadcrumbs";
 import { EditorDialog, interruptedTarget } from "./EditorDialog";
 import { EnvImportDialog } from "./EnvImportDialog";
@@ -52,6 +55,9 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
   const roots: Directory[] = location
     ? [{ mount: location.mount, name: location.ref.name }]
     : mounts.map((mount) => ({ mount, name: "" }));
+  const draft = useDirectoryDraft(location && roots[0]);
+  // Creating a secret in the dialog leaves the page.
+  const isEditing = !!draft?.changes.length;
   const [typed, setTyped] = useQueryText("q");
   const search = useSecretSearch(typed, MATCHES_MAX);
   const isSearching = typed.trim() !== "";
@@ -71,13 +77,13 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
   const newSecret = writable ?? resumed;
   const [input, results] = [useRef<HTMLInputElement>(null), useRef<HTMLDivElement>(null)];
   useShortcut("/", () => input.current?.select());
-  useShortcut("n", writable && (() => setDialog("create")));
+  useShortcut("n", writable && !isEditing ? () => setDialog("create") : undefined);
 
   function onSearchKey(event: KeyboardEvent) {
     if (event.key === "Enter" && isSearching && !search.isLoading) {
       const best = search.data?.matches[0];
-      if (best) navigate(secretHref(best));
-      else if (unlisted[0]) navigate(pathHref(unlisted[0]));
+      if (best) followLink(secretHref(best));
+      else if (unlisted[0]) followLink(pathHref(unlisted[0]));
     }
     if (event.key !== "ArrowDown") return;
     event.preventDefault();
@@ -85,6 +91,7 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
   }
   const actions = (
     <>
+      {location && <HistoryButton href={secretsHistoryHref(location.ref, true)} />}
       {mounts.length > 0 && (
         <Button icon={Columns3} href={stagesHref([], { from: location && secretPath(location.ref) })}>
           Compare stages
@@ -92,10 +99,12 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
       )}
       {writable && (
         <>
-          <Button icon={FileUp} onClick={() => setDialog("import")}>
-            Import .env
-          </Button>
-          <Button variant="primary" icon={Plus} onClick={() => setDialog("create")}>
+          {!location && (
+            <Button icon={FileUp} onClick={() => setDialog("import")}>
+              Import a file
+            </Button>
+          )}
+          <Button variant="primary" icon={Plus} disabled={isEditing} onClick={() => setDialog("create")}>
             New secret
           </Button>
         </>
@@ -103,6 +112,13 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
     </>
   );
   const listed = roots[0] && refIn(roots[0].mount, roots[0].name);
+  const empty = (
+    <EmptyState icon={FolderOpen} title="No secrets here">
+      {writable
+        ? "Create the first one, or start from a .env, JSON or YAML file."
+        : "There are none, or your policies hide them from listings."}
+    </EmptyState>
+  );
   const close = () => setDialog(undefined);
   return (
     <Page
@@ -130,6 +146,8 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
       <div ref={results}>
         {isSearching ? (
           <Matches search={search} typed={typed.trim()} />
+        ) : draft ? (
+          <DirectoryEditor draft={draft} empty={empty} />
         ) : (
           <Card flush>
             {mounts.length === 0 ? (
@@ -137,18 +155,7 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
                 Your policies name no KV mount. An administrator can change them.
               </EmptyState>
             ) : (
-              <TreeView
-                key={importCount}
-                roots={roots}
-                showsRoots={!location}
-                empty={
-                  <EmptyState icon={FolderOpen} title="No secrets here">
-                    {writable
-                      ? "Create the first one, or import a .env file."
-                      : "There are none, or your policies hide them from listings."}
-                  </EmptyState>
-                }
-              />
+              <TreeView key={importCount} roots={roots} empty={empty} />
             )}
           </Card>
         )}

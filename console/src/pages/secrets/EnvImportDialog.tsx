@@ -1,21 +1,20 @@
-// Stores the variables of a .env file as secrets. The node parses the file. No value is read: the preview comes from
+// Stores the variables of a .env, JSON or YAML file as secrets. The node parses the file. No value is read: the preview comes from
 // metadata, and the node reports a value that did not change.
 
 import { useState } from "preact/hooks";
 import { hasStatus } from "../../api/errors";
+import { type ChangeLabel, newChangeLabel } from "../../api/history";
 import { printedSecret } from "../../api/names";
-import { getInfo, parseEnvFile, type SecretRef, writeValue } from "../../api/secrets";
+import { fileFormat, getInfo, parseEnvFile, type SecretRef, writeValue } from "../../api/secrets";
 import { Badge, Banner, Button, Card, Checkbox, Dialog, FileDrop, SafeText, Table, type Tone } from "../../components";
 import { type Bytes, decodeText } from "../../lib/bytes";
+import { mapConcurrently } from "../../lib/concurrency";
 import { plural, sentence } from "../../lib/format";
 import { toError, useAction } from "../../lib/hooks";
 import { command, option } from "../../lib/shell";
 import { MASK } from "./masking";
 import { type ChosenPath, initialPath, isAmbiguous, PathFields } from "./PathFields";
 import { directoryProblem, mountOptions, refIn } from "./paths";
-
-/** The number of concurrent requests, well below a node's limit per caller. */
-const CONCURRENCY = 4;
 
 const OUTCOMES = {
   new: ["New", "success"],
@@ -58,7 +57,8 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
   const submitting = useAction(async () => {
     if (isDone) return onClose();
     if (!variables) return file && isNamed && setVariables(await preview(file, directory));
-    setVariables(await mapConcurrently(included, write));
+    const label = newChangeLabel("import");
+    setVariables(await mapConcurrently(included, (variable) => write(variable, label)));
     setDone(true);
     onImported();
   });
@@ -66,7 +66,7 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
   const failures = included.filter(({ outcome }) => outcome === "failed").length;
   return (
     <Dialog
-      title="Import a .env file"
+      title="Import a file"
       description={
         variables ? (
           <SafeText text={`Into ${printedSecret(directory)}`} />
@@ -78,10 +78,14 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
       onClose={close}
       onSubmit={submitting.run}
       error={submitting.error}
-      cli={command("conclave", "import", "env", file?.name.replace(/^-/, "./-") ?? ".env", mountOptions(directory), [
-        option("--prefix", directory.name),
-        path.isLiteral && path.mount.is_default && "--literal",
-      ])}
+      cli={command(
+        "conclave",
+        "import",
+        (file && fileFormat(file)) ?? "env",
+        file?.name.replace(/^-/, "./-") ?? ".env",
+        mountOptions(directory),
+        [option("--prefix", directory.name), path.isLiteral && path.mount.is_default && "--literal"],
+      )}
       footer={
         <>
           {!isDone && (
@@ -102,7 +106,7 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
         <>
           <PathFields label="Directory" placeholder="app/production/" path={path} problem={problem} onPath={setPath} />
           <FileDrop
-            label={file?.name ?? "Choose a .env file, or drop it here"}
+            label={file?.name ?? "Choose a .env, JSON or YAML file, or drop it here"}
             hint="You see a preview before anything is stored."
             onFile={(chosen) => {
               setFile(chosen);
@@ -187,22 +191,13 @@ async function preview(file: File, directory: SecretRef): Promise<Variable[]> {
   });
 }
 
-async function write(variable: Variable): Promise<Variable> {
+async function write(variable: Variable, label: ChangeLabel): Promise<Variable> {
   const { ref, bytes, cas } = variable;
   try {
-    const { version, is_new } = await writeValue(ref, bytes, { activate: true, cas });
+    const { version, is_new } = await writeValue(ref, bytes, { activate: true, cas }, label);
     const isUnchanged = !is_new && (cas === undefined || version === cas);
     return { ...variable, outcome: isUnchanged ? "unchanged" : variable.outcome === "new" ? "created" : "changed" };
   } catch (error) {
     return { ...variable, outcome: "failed", note: toError(error).message };
   }
-}
-
-/** Maps in order. After a failure, it starts no further calls. */
-async function mapConcurrently<T, R>(items: readonly T[], map: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = [];
-  for (let start = 0; start < items.length; start += CONCURRENCY) {
-    results.push(...(await Promise.all(items.slice(start, start + CONCURRENCY).map(map))));
-  }
-  return results;
 }

@@ -12,6 +12,8 @@ import { Async, Badge, Button, Card, copyText, EmptyState, Menu, Page, SafeText,
 import { sentence } from "../../lib/format";
 import { toError, useAction, useResource, useShortcut } from "../../lib/hooks";
 import { navigate, useRoute } from "../../lib/router";
+import { HistoryButton, secretsHistoryHref } from "../history/links";
+import { loadEvents, previousVersion } from "../history/previousVersion";
 import { AccessTab } from "../secret-tabs/AccessTab";
 import { ConsumersTab } from "../secret-tabs/ConsumersTab";
 import { HistoryTab } from "../secret-tabs/HistoryTab";
@@ -34,7 +36,7 @@ import { VersionsCard } from "./VersionsCard";
 import { activateItem, destroySecretItem, softDeleteItem } from "./versions";
 
 const AUDIT_TABS = [
-  { id: "history", label: "History", Content: HistoryTab },
+  { id: "history", label: "Activity", Content: HistoryTab },
   { id: "consumers", label: "Consumers", Content: ConsumersTab },
   { id: "access", label: "Access", Content: AccessTab },
 ];
@@ -156,7 +158,12 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
         { label: "Read the value", command: secretCommand("get", ref) },
         { label: "Write a new version", command: secretCommand("put", ref, { options: ["--activate"] }) },
       ]}
-      actions={actions}
+      actions={
+        <>
+          {loaded.data && <HistoryButton href={secretsHistoryHref(ref, false)} />}
+          {actions}
+        </>
+      }
       tabs={
         can_audit
           ? [{ id: undefined, label: "Overview" }, ...AUDIT_TABS].map(({ id, label }) => ({
@@ -176,8 +183,12 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
 function MoreActions({ secret, onReplace }: { secret: OpenSecret; onReplace: (() => void) | undefined }) {
   const { ref, info } = secret;
   const active = findVersion(info, info?.active);
-  // The same choice as `conclave secret rollback` makes.
-  const previous = info?.versions.findLast(({ version, state }) => state === "enabled" && version < (info.active ?? 0));
+  const mayRollBack = secret.allowed.has("activate") && (info?.versions.length ?? 0) > 1;
+  const events = useResource(
+    async (signal) => (mayRollBack ? loadEvents(ref, signal) : []),
+    [mayRollBack, info?.active],
+  );
+  const previous = info && !events.isLoading && findVersion(info, previousVersion(info, events.data ?? []));
   const copyName = async () => (await copyText(printedSecret(ref))) && toast("The name is copied.");
   return (
     <Menu

@@ -6,6 +6,7 @@ import type { DirectorySecret } from "../../api/secrets";
 import {
   Badge,
   Button,
+  type Column,
   EmptyState,
   ErrorState,
   Icon,
@@ -22,17 +23,41 @@ import { Tags } from "./Metadata";
 import { directoryHref, refIn, secretHref, splitName } from "./paths";
 import { type Directory, directoryPath, type Tree, type TreeRow, useTree } from "./tree";
 
-interface TreeViewProps {
-  roots: readonly Directory[];
-  /** If false, there is one root, and only its contents are shown. */
-  showsRoots: boolean;
+interface TreeTableProps {
+  tree: Tree;
+  rows: readonly TreeRow[];
+  /** The first row within the root, if there is only one root. */
+  first: TreeRow | undefined;
+  columns: readonly (Column<TreeRow> | false)[];
+  isSelected?: (row: TreeRow) => boolean;
   /** Shown if there is one root, and nothing in it. */
   empty: ComponentChildren;
 }
 
-export function TreeView({ roots, showsRoots, empty }: TreeViewProps) {
-  const [tree, rows] = useTree(roots, showsRoots);
-  const [first] = roots.length === 1 ? rows.slice(showsRoots ? 1 : 0) : [];
+export function TreeView({ roots, empty }: { roots: readonly Directory[]; empty: ComponentChildren }) {
+  const [tree, rows] = useTree(roots, true);
+  const columns: Column<TreeRow>[] = [
+    { header: "Name", cell: (row) => <TreeName tree={tree} row={row} /> },
+    { header: "Description", width: "36%", from: 900, cell: (row) => <Description row={row} /> },
+    { header: "Version", width: "136px", cell: (row) => <Version row={row} /> },
+    {
+      header: "Created",
+      width: "120px",
+      align: "right",
+      from: 640,
+      cell: (row) => (
+        <span class="muted">
+          {row.kind === "secret" && !row.secret.is_metadata_hidden && <Time ms={row.secret.created_ms} />}
+          {row.kind === "directory" && <OpenLink path={directoryPath(row.directory)} />}
+        </span>
+      ),
+    },
+  ];
+  const first = roots.length === 1 ? rows[1] : undefined;
+  return <TreeTable tree={tree} rows={rows} first={first} columns={columns} empty={empty} />;
+}
+
+export function TreeTable({ tree, rows, first, columns, isSelected, empty }: TreeTableProps) {
   if (first?.kind === "empty") return empty;
   if (first?.kind === "denied") {
     return (
@@ -62,30 +87,8 @@ export function TreeView({ roots, showsRoots, empty }: TreeViewProps) {
       }}
       isExpanded={(row) => (row.kind === "directory" ? row.isOpen : undefined)}
       windowed
-      columns={[
-        {
-          header: "Name",
-          cell: (row) => (
-            <span class="row tree-name" style={{ "--depth": row.depth }}>
-              <Name tree={tree} row={row} />
-            </span>
-          ),
-        },
-        { header: "Description", width: "36%", from: 900, cell: (row) => <Description row={row} /> },
-        { header: "Version", width: "136px", cell: (row) => <Version row={row} /> },
-        {
-          header: "Created",
-          width: "120px",
-          align: "right",
-          from: 640,
-          cell: (row) => (
-            <span class="muted">
-              {row.kind === "secret" && !row.secret.is_metadata_hidden && <Time ms={row.secret.created_ms} />}
-              {row.kind === "directory" && <OpenLink path={directoryPath(row.directory)} />}
-            </span>
-          ),
-        },
-      ]}
+      columns={columns}
+      isSelected={isSelected}
     />
   );
 }
@@ -94,6 +97,12 @@ function PageLoader({ tree, directory, children }: { tree: Tree; directory: Dire
   useEffect(() => void tree.loadNextPage(directory), []);
   return children;
 }
+
+export const TreeName = ({ tree, row }: { tree: Tree; row: TreeRow }) => (
+  <span class="row tree-name" style={{ "--depth": row.depth }}>
+    <Name tree={tree} row={row} />
+  </span>
+);
 
 function Name({ tree, row }: { tree: Tree; row: TreeRow }) {
   switch (row.kind) {
@@ -146,7 +155,7 @@ function Name({ tree, row }: { tree: Tree; row: TreeRow }) {
   }
 }
 
-function Description({ row }: { row: TreeRow }) {
+export function Description({ row }: { row: TreeRow }) {
   const mount = row.kind === "directory" && !row.directory.name ? row.directory.mount : undefined;
   const text =
     row.kind === "secret" ? row.secret.description : mount?.is_default ? "The default mount" : mount?.description;
@@ -188,7 +197,7 @@ export function ActiveVersion({
   );
 }
 
-const OpenLink = ({ path }: { path: string }) => (
+export const OpenLink = ({ path }: { path: string }) => (
   <span class="on-row-focus">
     <Button
       variant="ghost"

@@ -157,7 +157,7 @@ function Unread({ onRead }: { onRead: () => void }) {
 const hasFields = (value: VersionValue) => !!parseFields(decodeText(value.bytes) ?? "")?.length;
 
 /** Copies a plain value that is being read. Any other is shown masked, so that the read is not lost. */
-async function copyOrShow(reading: Promise<VersionValue | undefined>, show: (value: VersionValue) => void) {
+export async function copyOrShow(reading: Promise<VersionValue | undefined>, show: (value: VersionValue) => void) {
   const blob = reading.then((value) => {
     if (!value || hasFields(value) || decodeText(value.bytes) === undefined)
       throw new Error("there is no text to copy");

@@ -12,7 +12,7 @@ import { splitName } from "./paths";
 import type { OpenSecret } from "./reading";
 
 interface ReadValueProps {
-  secret: OpenSecret;
+  secret: Pick<OpenSecret, "ref">;
   bytes: Bytes;
   /** `undefined` for binary data. */
   text: string | undefined;

@@ -1,0 +1,253 @@
+// A directory as an editor, and the undo of what it saved.
+
+import { readFileSync } from "node:fs";
+import type { Page } from "@playwright/test";
+import type { Cluster } from "./support/cluster";
+import { choose, confirmDialog, expect, expectAccessible, logIn, submitLogin, test, visit } from "./support/test";
+
+const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+const field = (page: Page, name: string) => page.getByRole("textbox", { name, exact: true });
+const select = (page: Page, name: string) =>
+  page.getByRole("checkbox", { name: `Select ${name}`, exact: true }).check();
+const reviewed = (page: Page) => page.getByRole("list", { name: "Changes to save" }).locator("> li");
+const readCount = async (cluster: Cluster, secret: string) =>
+  (await cluster.audit({ secret, actions: ["get"], outcome: "done" })).length;
+
+async function fill(cluster: Cluster, directory: string, values: Record<string, string | Buffer>): Promise<void> {
+  for (const [name, value] of Object.entries(values)) await cluster.put(directory + name, value);
+}
+
+/** The active values of a directory, by name. */
+async function valuesIn(cluster: Cluster, prefix: string): Promise<Record<string, string>> {
+  const values: Record<string, string> = {};
+  for (const { name, active } of (await cluster.native("store/list", { prefix })).secrets) {
+    if (active) values[name.slice(prefix.length)] = String(await cluster.get(name));
+  }
+  return values;
+}
+
+async function change(page: Page, name: string, value: string): Promise<void> {
+  await button(page, `Edit ${name}`).click();
+  await field(page, `Value of ${name}`).fill(value);
+}
+
+async function add(page: Page, name: string, value: string): Promise<void> {
+  await button(page, "Add a row").click();
+  await page.getByLabel("Name of new secret").last().fill(name);
+  await page.getByLabel("Value of new secret").last().fill(value);
+}
+
+const upload = (page: Page, name: string, text: string | Buffer) =>
+  page.locator("input[type=file]").setInputFiles({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
+
+test("several edits are one review and one change, which History undoes", async ({ page, cluster }) => {
+  const before = { CHANGED: "hunter2", DELETED: "d", MOVED: "m" };
+  await fill(cluster, "one-change/", before);
+  await logIn(page, cluster, "ada", "/secrets/secret/one-change/");
+  await button(page, "Reveal CHANGED").waitFor();
+  expect(await readCount(cluster, "one-change/*")).toBe(0);
+  await cluster.get("one-change/MOVED");
+
+  await change(page, "CHANGED", "hunter3");
+  await add(page, "ADDED", "a");
+  await choose(page, "Actions for DELETED", "Delete");
+  await choose(page, "Actions for MOVED", "Move");
+  await field(page, "New name").fill("one-change/RENAMED");
+  await confirmDialog(page, "Apply");
+  await expectAccessible(page);
+  await button(page, "Review").click();
+  await expect(reviewed(page)).toHaveText([/^ChangeCHANGED/, /^AddADDED/, /^DeleteDELETED/, /^Move.*RENAMED/]);
+  await expect(page.getByRole("list", { name: "Consumers" })).toContainText("one-change/MOVED");
+  await expect(page.getByRole("dialog")).not.toContainText("hunter");
+  await expectAccessible(page);
+  expect(await valuesIn(cluster, "one-change/")).toEqual(before);
+  await confirmDialog(page, "Save 4 changes");
+  expect(await valuesIn(cluster, "one-change/")).toEqual({ ADDED: "a", CHANGED: "hunter3", RENAMED: "m" });
+
+  await page.getByRole("main").getByRole("link", { name: "History" }).click();
+  const changes = page.getByRole("list", { name: "History" }).locator("> li");
+  await expect(changes).toHaveCount(4);
+  await changes.first().getByText("and 3 more").click();
+  await button(page, "Compare v1 with v2").click();
+  await button(page, "Reveal all").click();
+  await expect(page.locator(".diff li")).toHaveText([/hunter2/, /hunter3/]);
+  await button(page, "Undo").click();
+  await expect(page.getByRole("list", { name: "Plan" }).getByRole("listitem")).toHaveCount(4);
+  await expectAccessible(page);
+  await confirmDialog(page, "Undo");
+  expect(await valuesIn(cluster, "one-change/")).toEqual(before);
+  await expect(changes).toHaveCount(5);
+});
+
+test("a failed save names what was not saved, and keeps it", async ({ page, cluster }) => {
+  await fill(cluster, "partial/", { db: '{"user":"a","password":"a"}', doomed: "1", fine: "1" });
+  await logIn(page, cluster, "ada", "/secrets/secret/partial/");
+  await button(page, "Edit db").click();
+  await page.getByLabel("Value of field 2").fill("mine");
+  await confirmDialog(page, "Apply");
+  await change(page, "fine", "2");
+  await add(page, "raced", "mine");
+  await choose(page, "Actions for doomed", "Destroy");
+  await button(page, "Review").click();
+  await expect(button(page, "Save 4 changes")).toBeDisabled();
+  await page.getByLabel("Type destroy").fill("destroy");
+  const theirs = { db: '{"user":"theirs","password":"a"}', doomed: "theirs", raced: "theirs" };
+  await fill(cluster, "partial/", theirs);
+  await button(page, "Save 4 changes").click();
+  await expect(page.getByRole("alert")).toContainText("1 saved, 3 not saved");
+  await expect(reviewed(page)).toHaveText([
+    /db.*changed while/,
+    /raced.*already exists/,
+    /doomed.*changed while/,
+    "Changedfine",
+  ]);
+  await expectAccessible(page);
+  expect(await valuesIn(cluster, "partial/")).toEqual({ ...theirs, fine: "2" });
+
+  await confirmDialog(page, "Back");
+  await expect(field(page, "Value of new secret 1")).toHaveValue("mine");
+  await button(page, "Review").click();
+  await button(page, "Load its current state: db").click();
+  await expect(reviewed(page).first()).not.toContainText("Not saved");
+  for (const name of ["raced", "doomed"]) await button(page, `Leave out ${name}`).click();
+  await confirmDialog(page, "Save 1 change");
+  expect(await valuesIn(cluster, "partial/")).toEqual({
+    ...theirs,
+    db: '{"user":"theirs","password":"mine"}',
+    fine: "2",
+  });
+});
+
+test("a save without a response is unknown, and the rest is not sent", async ({ page, cluster }) => {
+  await logIn(page, cluster, "ada", "/secrets/secret/lost/");
+  await button(page, "Upload").waitFor();
+  await upload(page, ".env", "A=1\nB=1\nC=1\nD=1\nE=1\n");
+  await button(page, "Review").click();
+  await page.route(/store\/put$/, (route) => route.abort());
+  await button(page, "Save 5 changes").click();
+  await expect(page.getByRole("alert")).toContainText("0 saved, 1 not saved, 4 unknown");
+  await page.unroute(/store\/put$/);
+  await confirmDialog(page, "Save 5 changes");
+  expect(Object.keys(await valuesIn(cluster, "lost/"))).toEqual([..."ABCDE"]);
+});
+
+test("values are read on request, and a limited one only on its own", async ({ page, cluster }) => {
+  await fill(cluster, "masks/", { binary: Buffer.from([255, 0]), fields: '{"password":"hunter2"}', plain: "hunter3" });
+  const { secret_key, project_id } = cluster.info.scaleway;
+  const scaleway = (path: string, body: object) =>
+    cluster.send(`/secret-manager/v1beta1/regions/fr-par/${path}`, body, { headers: { "X-Auth-Token": secret_key } });
+  const ephemeral_policy = { expires_once_accessed: true, action: "disable" };
+  const { body } = await scaleway("secrets", { project_id, name: "once", path: "/masks", ephemeral_policy });
+  await scaleway(`secrets/${body.id}/versions`, { data: btoa("only once") });
+
+  await logIn(page, cluster, "ada", "/secrets/secret/masks/");
+  await button(page, "Copy plain").click();
+  await expect.poll(() => page.evaluate(() => navigator.clipboard.readText())).toBe("hunter3");
+  expect(await page.content()).not.toContain("hunter");
+  await button(page, "Reveal all").click();
+  await expect(page.getByText("once: Its reads are limited")).toBeVisible();
+  await expect(page.locator(".value-cell")).toHaveText(["Binary, 2 B", "1 field", /•/, "hunter3"]);
+  expect(await readCount(cluster, "masks/*")).toBe(3);
+  await expectAccessible(page);
+  await button(page, "Mask all").click();
+  await button(page, "Reveal fields").click();
+  await button(page, "Reveal password").click();
+  await expect(page.getByText("hunter2")).toBeVisible();
+  await confirmDialog(page, "Close");
+  expect(await page.content()).not.toContain("hunter");
+  await button(page, "Reveal once").click();
+  await confirmDialog(page, "Use the last read");
+  await expect(page.getByText("only once")).toBeVisible();
+
+  await button(page, "Download").click();
+  await button(page, "Download 4 values").click();
+  await expect(page.getByRole("alert")).toContainText("cannot hold binary (binary data)");
+});
+
+test("a download uploads without a change, and YAML stays as typed", async ({ page, cluster }) => {
+  const values = { JSON: '{ "a": 1.0 }', LINES: "a\nb\n", QUOTE: "it's" };
+  await fill(cluster, "files/", values);
+  await logIn(page, cluster, "ada", "/secrets/secret/files/");
+  for (const format of ["JSON", ".env"]) {
+    await button(page, "Download").click();
+    await page.getByRole("radio", { name: format }).check();
+    const [download] = await Promise.all([page.waitForEvent("download"), confirmDialog(page, "Download 3 values")]);
+    await page.reload();
+    await button(page, "Upload").waitFor();
+    await upload(page, download.suggestedFilename(), readFileSync(await download.path()));
+    await button(page, "Review").click();
+    await confirmDialog(page, "Save 3 changes");
+    await expect(page.getByText("0 changes saved. 3 secrets already had that value.").last()).toBeVisible();
+  }
+  await upload(page, "more.yaml", "A: no\nB: 0123\nsub/C: 1e3\n");
+  await button(page, "Review").click();
+  await confirmDialog(page, "Save 3 changes");
+  expect(await valuesIn(cluster, "files/")).toEqual({ ...values, A: "no", B: "0123", "sub/C": "1e3" });
+});
+
+test("a selection takes whole directories, and leaves out what is not allowed", async ({ page, cluster }) => {
+  await fill(cluster, "picked/", { a: "1", locked: "1", "sub/b": "1", "sub/deep/c": "1" });
+  const { token } = await cluster.createToken(`
+    path "secret/+/picked/*" { capabilities = ["create", "read", "update", "delete", "list"] }
+    path "secret/+/picked/locked" { capabilities = ["read"] }`);
+  const since_ms = Date.now();
+  await logIn(page, cluster, { token }, "/secrets/secret/picked/");
+  await select(page, "sub/");
+  await button(page, "Move").click();
+  await field(page, "New directory").fill("picked/other");
+  await confirmDialog(page, "Apply");
+  await button(page, "Review").click();
+  await expect(page.getByText("It is unknown who still uses the old names")).toBeVisible();
+  await confirmDialog(page, "Save 2 changes");
+  expect(Object.keys(await valuesIn(cluster, "picked/"))).toEqual(["a", "locked", "other/b", "other/deep/c"]);
+
+  await select(page, "all rows");
+  await button(page, "Delete").click();
+  await expect(page.getByText("picked/locked: You may not delete it.")).toBeVisible();
+  await button(page, "Review").click();
+  await confirmDialog(page, "Save 3 changes");
+  expect(await valuesIn(cluster, "picked/")).toEqual({ locked: "1" });
+  expect(await cluster.audit({ secret: "picked/*", outcome: "denied", since_ms })).toEqual([]);
+});
+
+test("a KV v1 directory warns that it keeps no versions", async ({ page, cluster }) => {
+  await cluster.vault("sys/mounts/flat", { type: "kv", options: { version: "1" } });
+  for (const name of ["a", "b"]) await cluster.vault(`flat/${name}`, { key: "old" });
+  await logIn(page, cluster, "root", "/secrets/flat/");
+  await button(page, "Edit a").click();
+  await page.getByLabel("Value of field 1").fill("new");
+  await confirmDialog(page, "Apply");
+  await select(page, "b");
+  await expect(button(page, "Delete")).toHaveCount(0);
+  await button(page, "Destroy").click();
+  await expect(page.getByText("2 unsaved changes")).toBeVisible();
+  await button(page, "Review").click();
+  await expect(page.getByText("Saving destroys the current values")).toBeVisible();
+  await page.getByLabel("Type destroy").fill("destroy");
+  await confirmDialog(page, "Save 2 changes");
+  expect((await cluster.vault("flat/a")).data).toEqual({ key: "new" });
+  expect((await cluster.send("/v1/flat/b")).status).toBe(404);
+  await cluster.vault("sys/mounts/flat", undefined, { method: "DELETE" });
+});
+
+test("edits outlast a search and the session, and leaving asks first", async ({ page, cluster }) => {
+  await cluster.put("kept/a", "1");
+  const user = await cluster.createToken();
+  await logIn(page, cluster, user, "/secrets/secret/kept/");
+  await change(page, "a", "my-draft");
+  await page.getByRole("searchbox").fill("kept");
+  await page.getByRole("table", { name: "Matches" }).getByRole("cell").nth(1).click();
+  await confirmDialog(page, "Cancel");
+  await page.getByRole("searchbox").clear();
+  await expect(field(page, "Value of a")).toHaveValue("my-draft");
+
+  await cluster.vault("auth/token/revoke-accessor", { accessor: user.accessor });
+  await page.evaluate(() => dispatchEvent(new Event("focus")));
+  await expect(page.getByText("This tab keeps your unsaved changes")).toBeVisible();
+  await submitLogin(page, cluster, "root");
+  await expect(field(page, "Value of a")).toHaveValue("my-draft");
+  await page.getByRole("link", { name: "a", exact: true }).click();
+  await confirmDialog(page, "Discard");
+  await visit(page, "/secrets/secret/kept/");
+  await expect(button(page, "Edit a")).toBeVisible();
+});
