@@ -6,10 +6,11 @@ use conclave_proto::{
     browse::SecretPermissions,
     messages::SecretDeleted,
     store::{
-        ActivateVersion, CreateNumberedVersion, EditMetadata, GetSecrets, ListSecrets, Location,
-        MetadataEdit, MetadataEdited, NamedValue, PutSecret, SecretDescription, SecretPage, SecretRequest,
-        SecretSelector, SecretSummary, SecretValues, VersionRequest, VersionStatus, VersionWritten,
-        VersionsChanged, VersionsRequest,
+        ActivateVersion, CreateNumberedVersion, DescribedState, DestroySecret, EditMetadata, GetSecrets,
+        ListSecrets, Location, MetadataEdit, MetadataEdited, MoveSecret, NamedValue, PutSecret,
+        SecretDescription, SecretMoved, SecretPage, SecretRequest, SecretSelector, SecretSummary,
+        SecretValues, SoftDeleteVersions, VersionRequest, VersionStatus, VersionWritten, VersionsChanged,
+        VersionsRequest,
     },
 };
 use conclave_types::plaintext::{self, Plaintext};
@@ -132,6 +133,16 @@ pub(super) fn explain_unknown_route(error: ClientError) -> ClientError {
     error
 }
 
+/// Rewords the error for a request field that the node does not have.
+pub(super) fn explain_unknown_field(error: ClientError) -> ClientError {
+    match error {
+        ClientError::Invalid(reason) if reason.contains(UNKNOWN_FIELD) => {
+            ClientError::Other(NEEDS_NEWER_NODE.to_owned())
+        }
+        error => error,
+    }
+}
+
 /// Whether the node returned a 404 that is not in the native API's error format.
 fn is_unknown_route(error: &ClientError) -> bool {
     let start = format!("the node returned {}", StatusCode::NOT_FOUND);
@@ -184,6 +195,12 @@ impl StoreClient {
 
     /// Returns a secret's metadata, and the state, time and author of each version. Requires `info`.
     pub async fn info(&self, name: &str) -> Result<SecretDescription, ClientError> {
+        let request = self.secret_request(name);
+        self.client.read_new_route("store/info", &request).await
+    }
+
+    /// Like [`Self::info`], with the state that a check-and-set names.
+    pub async fn info_with_state(&self, name: &str) -> Result<DescribedState, ClientError> {
         let request = self.secret_request(name);
         self.client.read_new_route("store/info", &request).await
     }
@@ -318,15 +335,8 @@ impl StoreClient {
         let mut request = ActivateVersion::default();
         (request.location, request.secret) = (self.location.clone(), name.to_owned());
         (request.version, request.cas) = (version, Some(cas));
-        match self
-            .change_versions("store/activate", &request, Repetition::Harmful)
-            .await
-        {
-            Err(ClientError::Invalid(reason)) if reason.contains(UNKNOWN_FIELD) => {
-                Err(ClientError::Other(NEEDS_NEWER_NODE.to_owned()))
-            }
-            response => response.map(drop),
-        }
+        let response = self.change_versions("store/activate", &request, Repetition::Harmful);
+        response.await.map(drop).map_err(explain_unknown_field)
     }
 
     /// Repeats an activation that failed with `error`, if that asks for check-and-set and the active version is visible.
@@ -407,6 +417,43 @@ impl StoreClient {
             self.client
                 .post_new_route::<SecretDeleted>("store/delete", &request, Repetition::Harmful);
         Ok(response.await?.deleted)
+    }
+
+    /// Like [`Self::soft_delete`], if the secret still has the `state` of [`Self::info_with_state`].
+    pub async fn soft_delete_checked(
+        &self,
+        name: &str,
+        versions: &[u32],
+        state: &str,
+    ) -> Result<Vec<u32>, ClientError> {
+        let mut request = SoftDeleteVersions::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        (request.versions, request.if_state) = (versions.to_vec(), Some(state.to_owned()));
+        let response = self.change_versions("store/soft-delete", &request, Repetition::Harmful);
+        response.await.map_err(explain_unknown_field)
+    }
+
+    /// Like [`Self::delete`], if the secret still has the `state` of [`Self::info_with_state`]. A missing secret is an error.
+    pub async fn delete_checked(&self, name: &str, state: &str) -> Result<(), ClientError> {
+        let mut request = DestroySecret::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        request.if_state = Some(state.to_owned());
+        let response =
+            self.client
+                .post_new_route::<SecretDeleted>("store/delete", &request, Repetition::Harmful);
+        response.await.map(drop).map_err(explain_unknown_field)
+    }
+
+    /// Renames a secret within the mount, with its versions and metadata, if it still has the `state` of
+    /// [`Self::info_with_state`]. Requires `get` and `delete`, and `put` on the new name. **Not idempotent.**
+    pub async fn move_secret(&self, name: &str, to: &str, state: Option<&str>) -> Result<(), ClientError> {
+        let mut request = MoveSecret::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        (request.to, request.if_state) = (to.to_owned(), state.map(str::to_owned));
+        let response = self
+            .client
+            .post_new_route::<SecretMoved>("store/move", &request, Repetition::Harmful);
+        response.await.map(drop)
     }
 
     /// Changes the metadata of an existing secret. Requires `put`, and `delete` too for the settings that can hide or

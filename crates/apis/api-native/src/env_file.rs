@@ -1,10 +1,10 @@
-//! Parses a .env file for a client, so that every client reads it as `conclave import env` does. Nothing is stored.
+//! Parses a .env, JSON or YAML file for a client, so that every client reads it as `conclave import` does. Nothing is stored.
 
 use crate::{audit::invalid_field, call::Call, errors::NativeError, views::confirm_caller};
 use axum::response::{IntoResponse, Response};
 use conclave_api::ApiResponse;
-use conclave_env::dotenv;
-use conclave_proto::browse::{EnvVariable, EnvVariables, ParseEnvFile};
+use conclave_env::{document, dotenv};
+use conclave_proto::browse::{EnvVariable, EnvVariables, FileFormat, ParseEnvFile};
 use conclave_types::plaintext::{self, Plaintext};
 use hyper::StatusCode;
 
@@ -15,11 +15,17 @@ pub(super) async fn parse(call: Call) -> Result<Response, NativeError> {
     let request: ParseEnvFile = call.parse_body()?;
     confirm_caller(&call).await?;
     let file = request.file.0.as_bytes();
+    let (command, read): (_, fn(_) -> _) = match request.format {
+        FileFormat::Env => ("env", dotenv::read_from),
+        FileFormat::Json => ("json", document::read_json),
+        FileFormat::Yaml => ("yaml", document::read_yaml),
+    };
     if file.len() > FILE_BYTES_MAX {
-        let reason = format!("has more than {FILE_BYTES_MAX} bytes; import it with `conclave import env`");
+        let reason =
+            format!("has more than {FILE_BYTES_MAX} bytes; import it with `conclave import {command}`");
         return Err(invalid_field("file", &reason));
     }
-    let entries = dotenv::read_from(file).map_err(|error| invalid_field("file", &error.to_string()))?;
+    let entries = read(file).map_err(|error| invalid_field("file", &error.to_string()))?;
     let mut response = EnvVariables::default();
     for entry in entries {
         let value = Plaintext::new(entry.value.as_bytes().to_vec());

@@ -25,7 +25,7 @@
 //! | `store` | the secrets of any mount and namespace |
 //! | `views` | read-only views of the caller, mounts, namespaces, policies and grants |
 //! | `tasks` | administrative tasks, whose steps go through the node's own router |
-//! | `env_file` | parsing a .env file |
+//! | `env_file` | parsing a .env, JSON or YAML file |
 //! | `import` | importing secrets from other servers |
 //! | `certificates` | listing and revoking certificates |
 //! | `mounts` | restoring disabled mounts |
@@ -94,7 +94,7 @@ use axum::{
 use conclave_api::{ApiResponse, AppState, BoxedHandler, middleware::Routes};
 use conclave_cluster::model::Action::{
     Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Grant, Info, List, Login,
-    Operate, Put, Renew, Restore, Revoke,
+    Move, Operate, Put, Renew, Restore, Revoke,
 };
 use conclave_service::operations::{ApiKind, StreamKind};
 use hyper::{
@@ -194,6 +194,7 @@ fn add_secret_routes(routes: Routes) -> Routes {
             post(store::delete::destroy_version),
         )
         .route("store/delete", Delete, post(store::delete::destroy))
+        .route("store/move", Move, post(store::rename::move_secret))
         .route("store/metadata", Configure, post(store::metadata::edit))
         .route("store/directory", List, post(store::browse::directory))
         .route("store/permissions", List, post(store::browse::permissions))
@@ -233,6 +234,7 @@ fn add_operator_routes(routes: Routes) -> Routes {
         .route("backup/status", Operate, get(backup::status))
         .route("backup/start", Operate, post(backup::start))
         .route("backup/locate", Operate, post(store::recover::locate))
+        .route("backup/names", Operate, post(store::recover::names))
         .route("backup/recover", Operate, post(store::recover::recover))
         .route("backup/test", Operate, post(doctor::test_backup))
         .route("engine-keys", Operate, get(status::engine_keys))

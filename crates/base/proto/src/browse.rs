@@ -66,6 +66,18 @@ pub struct SecretPermissions {
 pub struct ParseEnvFile {
     /// The file's bytes.
     pub file: Base64Value,
+    #[serde(default)]
+    pub format: FileFormat,
+}
+
+/// The syntax of a file of secrets.
+#[derive(Clone, Copy, Default, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FileFormat {
+    #[default]
+    Env,
+    Json,
+    Yaml,
 }
 
 /// The variables of a .env file, in order.

@@ -397,6 +397,69 @@ pub struct VersionsChanged {
     pub versions: Vec<u32>,
 }
 
+/// The response of `store/info`.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct DescribedState {
+    #[serde(flatten)]
+    pub description: SecretDescription,
+    /// Opaque text that differs after every change of the secret. Empty from a node of release 0.4 or older.
+    #[serde(default)]
+    pub state: String,
+}
+
+/// The end of the error for a request whose `if_state` is not the secret's [`DescribedState::state`].
+pub const STATE_CHANGED: &str = "the secret has changed since it was reviewed";
+
+/// The request of `store/soft-delete`, with check-and-set.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SoftDeleteVersions {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// Empty: the active version.
+    #[serde(default)]
+    pub versions: Vec<u32>,
+    /// The [`DescribedState::state`] that the secret must have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_state: Option<String>,
+}
+
+/// The request of `store/delete`, with check-and-set.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DestroySecret {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// The [`DescribedState::state`] that the secret must have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_state: Option<String>,
+}
+
+/// The request of `store/move`, which renames a secret within its mount.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct MoveSecret {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// The new name, which no secret may have.
+    pub to: String,
+    /// The [`DescribedState::state`] that the secret must have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_state: Option<String>,
+}
+
+/// The response of `store/move`.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct SecretMoved {}
+
 /// The request of `store/metadata`.
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

@@ -26,7 +26,7 @@ const PEM_END: &str = "-----END ";
 
 /// One assignment.
 pub struct Entry {
-    /// ASCII letters, digits, `_`, `.` and `-`.
+    /// In a .env file: ASCII letters, digits, `_`, `.` and `-`.
     pub name: String,
     pub value: Zeroizing<String>,
     /// The 1-based line on which the assignment starts.
@@ -51,6 +51,11 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, FileError> {
 /// # Errors
 /// The error names the line and the cause.
 pub fn read_from(reader: impl Read) -> Result<Vec<Entry>, FileContentError> {
+    parse(&read_text(reader)?)
+}
+
+/// Reads and decodes a file of limited size.
+pub(crate) fn read_text(reader: impl Read) -> Result<Zeroizing<String>, FileContentError> {
     let mut bytes = Zeroizing::new(Vec::new());
     let result = reader.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     result.map_err(|error| FileContentError::of_all(error.to_string()))?;
@@ -59,7 +64,7 @@ pub fn read_from(reader: impl Read) -> Result<Vec<Entry>, FileContentError> {
             "has more than {FILE_BYTES_MAX} bytes"
         )));
     }
-    parse(&Zeroizing::new(text::decode(&bytes)?))
+    Ok(Zeroizing::new(text::decode(&bytes)?))
 }
 
 /// Parses the assignments, in order. Every line ending is read as a line feed, also within quotes.

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`dotenv`] | parses .env files |
+//! | [`document`] | parses JSON and YAML files |
 //! | [`names`] | maps secrets and their fields to variables |
 //! | [`export`] | writes variables in a format that other programs read |
 //! | [`reserved`] | the variables that a secret's name may not set |
@@ -13,6 +14,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+pub mod document;
 pub mod dotenv;
 pub mod export;
 pub mod names;

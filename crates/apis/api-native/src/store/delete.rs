@@ -16,11 +16,11 @@ use conclave_cluster::{
 };
 use conclave_proto::{
     messages::SecretDeleted,
-    store::{SecretRequest, VersionRequest, VersionsChanged, VersionsRequest},
+    store::{DestroySecret, SoftDeleteVersions, VersionRequest, VersionsChanged, VersionsRequest},
 };
 use conclave_service::operations::{
-    Change, OperationError, Pagination, SecretDetails, Selection, Target, UNDELETE, USER_DELETION,
-    VersionSelection,
+    Change, CheckedChange, OperationError, Pagination, SecretDetails, Selection, Target, UNDELETE,
+    USER_DELETION, VersionSelection,
 };
 use conclave_types::name::Folder;
 
@@ -28,7 +28,7 @@ use conclave_types::name::Folder;
 const DELETED_NAMESAKES_MAX: usize = 1000;
 
 pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
-    let request: VersionsRequest = call.parse_body()?;
+    let request: SoftDeleteVersions = call.parse_body()?;
     let (name, versions) = (parse_name(&request.secret)?, parse_versions(&request.versions)?);
     let mount = KvMount::resolve(&call, &request.location, Action::DeleteVersion, &request.secret).await?;
     let secret = mount
@@ -36,6 +36,22 @@ pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, Nat
         .await?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let before = operations.versions_of(&secret.name, deadline).await?;
+    if let Some(state) = &request.if_state {
+        let change = CheckedChange::SoftDelete(&versions);
+        let deletion = operations.change_checked(&secret.caller, &secret.name, change, Some(state), deadline);
+        deletion
+            .await
+            .map_err(|error| mount.error(error, &request.secret))?;
+        let is_target = |version| match versions.as_slice() {
+            [] => Some(version) == before.active,
+            versions => versions.contains(&version),
+        };
+        let deleted_versions = before.states.iter().filter_map(|&(version, state)| {
+            (is_target(version) && matches!(state, VersionState::Enabled | VersionState::Disabled))
+                .then_some(version)
+        });
+        return Ok(versions_changed(deleted_versions));
+    }
     let (target_versions, change) = if versions.is_empty() {
         (
             Vec::from_iter(before.active),
@@ -150,11 +166,21 @@ pub(crate) async fn destroy_version(call: Call) -> Result<Json<VersionsChanged>,
 }
 
 pub(crate) async fn destroy(call: Call) -> Result<Json<SecretDeleted>, NativeError> {
-    let request: SecretRequest = call.parse_body()?;
+    let request: DestroySecret = call.parse_body()?;
     let name = parse_name(&request.secret)?;
     let mount = KvMount::resolve(&call, &request.location, Action::Delete, &request.secret).await?;
     let secret = mount.authorize(&name, SecretAccess::Destroy).await?;
     let app = &call.app;
+    if let Some(state) = &request.if_state {
+        let (caller, change) = (&secret.caller, CheckedChange::Destroy);
+        let deletion =
+            app.operations
+                .change_checked(caller, &secret.name, change, Some(state), app.deadline());
+        deletion
+            .await
+            .map_err(|error| mount.error(error, &request.secret))?;
+        return Ok(Json(SecretDeleted { deleted: true }));
+    }
     let was_deleted = app
         .operations
         .delete_if_exists(&secret.caller, &secret.name, app.deadline())

@@ -8,6 +8,7 @@
 //! | `overview` | the secrets that are due or were written last, in all mounts |
 //! | `write` | new versions, and the active version |
 //! | `delete` | deleting, undeleting and destroying |
+//! | `rename` | moving a secret to another name |
 //! | `metadata` | editing metadata |
 //! | `recover` | bringing a version back from a backup |
 //! | `browse` | one level of a directory, and the caller's permissions on a secret |
@@ -19,6 +20,7 @@ pub(super) mod mount;
 pub(super) mod overview;
 pub(super) mod read;
 pub(super) mod recover;
+pub(super) mod rename;
 pub(super) mod search;
 pub(super) mod write;
 

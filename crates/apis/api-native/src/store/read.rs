@@ -16,13 +16,13 @@ use conclave_cluster::model::{Action, Version};
 use conclave_proto::{
     messages::ErrorCode,
     store::{
-        GetSecrets, ListSecrets, NamedValue, SecretDescription, SecretPage, SecretRequest, SecretSelector,
-        SecretSummary, SecretValues, VersionDescription, VersionStatus,
+        DescribedState, GetSecrets, ListSecrets, NamedValue, SecretDescription, SecretPage, SecretRequest,
+        SecretSelector, SecretSummary, SecretValues, VersionDescription, VersionStatus,
     },
 };
 use conclave_service::operations::{
     BatchRead, ListedSecret, OperationError, SearchQuery, SecretDetails, UnavailableReason, VersionFacts,
-    WantedVersion, WriteRules,
+    WantedVersion, WriteRules, state_of,
 };
 use conclave_types::{calendar, grants::Action as Right, name::SecretName, plaintext};
 use hyper::StatusCode;
@@ -62,7 +62,7 @@ pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
     Ok(Json(page))
 }
 
-pub(crate) async fn info(call: Call) -> Result<Json<SecretDescription>, NativeError> {
+pub(crate) async fn info(call: Call) -> Result<Json<DescribedState>, NativeError> {
     let request: SecretRequest = call.parse_body()?;
     let name = parse_name(&request.secret)?;
     let mount = KvMount::resolve(&call, &request.location, Action::Info, &request.secret).await?;
@@ -74,6 +74,8 @@ pub(crate) async fn info(call: Call) -> Result<Json<SecretDescription>, NativeEr
         .await;
     let details = details.map_err(|error| mount.error(error, &request.secret))?;
     let has_own_limit = details.secret.metadata.keep_versions.is_some();
+    let mut response = DescribedState::default();
+    response.state = state_of(&details.secret);
     let mut description = to_description(details);
     // An import from KV v1 stores a limit of 1, which the default mount raises before it writes.
     if mount.kind == MountKind::Default && !has_own_limit && description.max_versions == Some(1) {
@@ -83,7 +85,8 @@ pub(crate) async fn info(call: Call) -> Result<Json<SecretDescription>, NativeEr
             .await?;
         description.max_versions = settings.keep_versions.or(Some(WriteRules::KEEP_VERSIONS));
     }
-    Ok(Json(description))
+    response.description = description;
+    Ok(Json(response))
 }
 
 pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {

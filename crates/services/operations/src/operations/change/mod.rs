@@ -1,5 +1,6 @@
 //! Changes to an existing secret: the states of its versions, the active version, its metadata and its name.
 
+mod checked;
 mod configure;
 mod delete;
 mod fallback;
@@ -7,6 +8,7 @@ mod one_version;
 mod scheduled_deletion;
 mod versions;
 
+pub use checked::{CheckedChange, state_of};
 pub use configure::{ConfigureSecretFn, SecretConfiguration};
 pub use one_version::{ConfigureVersionFn, VersionConfiguration};
 pub use versions::{UNDELETE, USER_DELETION};
