@@ -123,7 +123,7 @@ fn verbs_and_nouns_follow_the_grammar() {
 
 #[test]
 fn options_follow_the_grammar() {
-    check_commands(|_, command, problems| {
+    check_commands(|path, command, problems| {
         for argument in visible_arguments(command) {
             let name = argument.get_long().unwrap_or_default();
             let help = argument
@@ -159,7 +159,11 @@ fn options_follow_the_grammar() {
                     name.ends_with("-file") && help.starts_with("write "),
                     "--…-file reads, and --output writes",
                 ),
-                (name == "soft", "the verb says whether it is permanent"),
+                // The top-level `delete` takes a directory only with `--soft` or `--destroy`.
+                (
+                    name == "soft" && path != "delete",
+                    "the verb says whether it is permanent",
+                ),
                 (
                     argument
                         .get_visible_aliases()
@@ -255,6 +259,7 @@ fn other_words_get_visible_suggestions() {
     for (line, part) in [
         ("rm a", "'secret destroy'"),
         ("secret delete a", "'soft-delete', 'destroy'"),
+        ("mv a b", "'move'"),
         ("secret create a", "'put'"),
         ("identity key delete a", "'destroy'"),
         ("cluster delete a", "'remove'"),

@@ -1,4 +1,4 @@
-//! `conclave import env`: stores the variables of a .env file as secrets.
+//! `conclave import env`, `json` and `yaml`: store the entries of a file as secrets.
 
 use crate::{
     CliError,
@@ -10,10 +10,11 @@ use crate::{
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_client::{ClientError, PutOptions, StoreClient};
 use conclave_env::{
-    dotenv::{self, Entry},
+    dotenv::Entry,
     names::{self, Objects},
     reserved::is_reserved_variable,
 };
+use conclave_files::FileContentError;
 use conclave_types::name::FullName;
 use conclave_vault_client::Phrase;
 use futures::stream::{self, StreamExt};
@@ -22,18 +23,15 @@ use std::{
     cell::RefCell,
     cmp::Reverse,
     collections::BTreeSet,
-    io,
+    fs::File,
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
-/// Import the variables of a .env file as secrets
-///
-/// Each variable becomes one secret below the prefix, and a changed value becomes the active version. Nothing is
-/// expanded or executed, and no secret is deleted. Nothing is written until the whole file has been parsed and
-/// compared. Requires `get`, `put` and `activate`.
+// No doc comment: each format has its own description.
 #[derive(Args, Debug)]
 pub(super) struct Env {
-    /// The .env file, in UTF-8 or UTF-16 ("-" is standard input)
+    /// The file, in UTF-8 or UTF-16 ("-" is standard input)
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// The directory for the secrets, such as app/dev/ or MOUNT//app/dev/. Default: the top of the mount
@@ -47,6 +45,9 @@ pub(super) struct Env {
     #[command(flatten)]
     connection: Connection,
 }
+
+/// The parser of a file format.
+pub(super) type Reader = fn(Box<dyn Read>) -> Result<Vec<Entry>, FileContentError>;
 
 /// The number of concurrent requests, well below a node's limit per caller.
 const CONCURRENCY: usize = 8;
@@ -87,9 +88,9 @@ struct EnvSummary {
 }
 
 impl Env {
-    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, read: Reader, format: Format) -> Result<(), CliError> {
         let typed_prefix = names::directory(self.prefix.as_deref().unwrap_or_default());
-        let entries = read_entries(&self.file)?;
+        let entries = read_entries(&self.file, read)?;
         check_names(&typed_prefix, &entries)?;
         let client = self.connection.client()?;
         let mut resolver = self
@@ -172,17 +173,14 @@ impl Env {
     }
 }
 
-fn read_entries(file: &Path) -> Result<Vec<Entry>, CliError> {
+fn read_entries(file: &Path, read: Reader) -> Result<Vec<Entry>, CliError> {
     let (entries, file) = if file == Path::new("-") {
-        let name = Path::new("standard input");
-        (
-            dotenv::read_from(io::stdin().lock()).map_err(|error| error.of(name)),
-            name,
-        )
+        (read(Box::new(io::stdin().lock())), Path::new("standard input"))
     } else {
-        (dotenv::read(file), file)
+        let content = File::open(file).map_err(|error| FileContentError::of_all(error.to_string()));
+        (content.and_then(|content| read(Box::new(content))), file)
     };
-    let entries = entries.map_err(|error| CliError::Invalid(error.to_string()))?;
+    let entries = entries.map_err(|error| CliError::Invalid(error.of(file).to_string()))?;
     if entries.is_empty() {
         return Err(CliError::Invalid(format!("{} has no variables", file.display())));
     }
@@ -194,6 +192,14 @@ fn check_names(prefix: &str, entries: &[Entry]) -> Result<(), CliError> {
     let mut variables = Vec::new();
     for entry in entries {
         let invalid = |reason: String| CliError::Invalid(format!("line {}: {reason}", entry.line));
+        if entry.name.contains('/')
+            && entry
+                .name
+                .split('/')
+                .any(|segment| matches!(segment, "" | "." | ".."))
+        {
+            return Err(invalid("the name has an empty, `.` or `..` segment".to_owned()));
+        }
         let name = format!("{prefix}{}", entry.name);
         let valid = FullName::setec(name.as_str()).and_then(|name| name.check_new());
         valid.map_err(|error| invalid(error.to_string()))?;

@@ -17,6 +17,8 @@ enum Action {
     Get(read::Get),
     Put(write::Put),
     Show(read::Info),
+    /// Show who changed a secret, and how
+    History(conclave_cli_history::SecretHistory),
     Update(write::Metadata),
     Activate(write::Activate),
     Rollback(write::Rollback),
@@ -34,6 +36,7 @@ impl Secret {
             Action::Get(command) => command.run(format).await,
             Action::Put(command) => command.run(format).await,
             Action::Show(command) => command.run(format).await,
+            Action::History(command) => command.run(format).await,
             Action::Update(command) => command.run(format).await,
             Action::Activate(command) => command.run(format).await,
             Action::Rollback(command) => command.run(format).await,

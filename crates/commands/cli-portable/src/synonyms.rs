@@ -25,6 +25,10 @@ const RELATED: &[&str] = &[
     "delete-version destroy-version",
     "restore undelete recover",
     "move mv rename",
+    "copy cp",
+    "diff compare",
+    "history log changes",
+    "undo revert",
     "secret kv",
     "app application",
     "user people",
@@ -40,8 +44,8 @@ pub(crate) fn resolve<'c>(parent: &'c Command, word: &str) -> Option<&'c Command
         return exact;
     }
     if let Some((verb, _)) = ACCEPTED.iter().find(|(_, words)| words.contains(&word)) {
-        // The released `keys delete` needs no --yes, and no new spelling may inherit that.
-        if parent.is_hide_set() && *verb == "delete" {
+        // The released `keys delete` needs no --yes, and `delete NAME` is permanent. No new spelling may inherit that.
+        if (parent.is_hide_set() || parent.get_name() == "conclave") && *verb == "delete" {
             return None;
         }
         return visible_subcommands(parent).find(|command| command.get_name() == *verb);

@@ -66,8 +66,10 @@ fn parse(definition: Command, before: &[String], option: &str) -> Option<(NameKi
     let root_matches = definition.try_get_matches_from_mut(line.words).ok()?;
     let first = definition.find_subcommand(root_matches.subcommand_name()?)?;
     // The hidden verbs at the top level are the released spellings of `secret`.
-    let takes_secrets = matches!(first.get_name(), "get" | "put" | "secret")
-        || (first.is_hide_set() && !first.has_subcommands());
+    let takes_secrets = matches!(
+        first.get_name(),
+        "get" | "put" | "secret" | "edit" | "move" | "copy" | "diff" | "delete"
+    ) || (first.is_hide_set() && !first.has_subcommands());
     let (mut command, mut matches) = (&definition, &root_matches);
     while let Some((name, inner)) = matches.subcommand() {
         (command, matches) = (command.find_subcommand(name)?, inner);
@@ -80,7 +82,7 @@ fn parse(definition: Command, before: &[String], option: &str) -> Option<(NameKi
         "context" | "context_name" => NameKind::Context,
         "secret" | "prefix" | "fields-of" => NameKind::Secret,
         "env" | "file" if command.get_name() == "run" && !option.is_empty() => NameKind::Secret,
-        "name" if takes_secrets && argument.is_positional() => NameKind::Secret,
+        "name" | "source" | "destination" if takes_secrets && argument.is_positional() => NameKind::Secret,
         _ => return None,
     };
     Some((kind, matches.clone()))

@@ -16,7 +16,7 @@ type Group = (&'static str, &'static str);
 
 /// The commands of `conclave --help`.
 const DAILY_GROUPS: &[Group] = &[
-    ("Every day", "login list get put run secret import"),
+    ("Every day", "login list get put edit run secret import history undo"),
     ("Access", "team app user policy token"),
     ("Keys, certificates and databases", "transit pki ssh database"),
     ("Operations", "status doctor audit init dev"),
@@ -25,6 +25,8 @@ const DAILY_GROUPS: &[Group] = &[
 /// The commands of `conclave help --all`.
 const GROUPS: &[Group] = &[
     ("Secrets", "list get put secret share"),
+    ("Directories", "edit move copy diff delete"),
+    ("Changes", "history undo"),
     ("Applications", "run project export import event"),
     ("Authentication", "login logout whoami context join"),
     ("People and applications", "sso team app user"),

@@ -8,7 +8,8 @@ use crate::{
     location::{Intent, LocationArgs, SecretTarget},
     output::{Format, print_stderr},
 };
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
+use conclave_cli_directory::{Deletion, ReviewArgs};
 use conclave_cli_io::if_exists::IfExists;
 use conclave_client::ClientError;
 use conclave_vault_client::Phrase;
@@ -48,14 +49,33 @@ pub struct DestroyVersion {
     number: u32,
 }
 
-/// Permanently destroy a secret and all its versions
+/// Soft-delete or destroy all secrets of a directory
+///
+/// Shows the plan, and then asks. A secret that changed since the review stays. Run it again to resume. Requires `info`
+/// and `delete`. For one secret, use `secret soft-delete` or `secret destroy`.
 #[derive(Args, Debug)]
+#[command(override_usage = "conclave delete [OPTIONS] --prefix <PREFIX> <--soft|--destroy>")]
 pub struct Delete {
-    /// Destroy nothing: only hide the active version until `secret restore`. Needs no confirmation
-    #[arg(long)]
+    /// The released form, which destroys one secret unless --soft is given
+    #[arg(hide = true, conflicts_with = "prefix")]
+    name: Option<String>,
+    /// The directory, such as app/dev/ or MOUNT//app/dev/, with its subdirectories
+    #[arg(long, required_unless_present = "name", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Destroy nothing: only hide each active version until `secret restore`
+    #[arg(long, conflicts_with = "destroy")]
     soft: bool,
+    /// Permanently destroy each secret with all its versions
+    #[arg(long)]
+    destroy: bool,
     #[command(flatten)]
-    secret: DestructionArgs,
+    if_exists: IfExists,
+    #[command(flatten)]
+    review: ReviewArgs,
+    #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
+    connection: Connection,
 }
 
 /// Permanently destroy one inactive version
@@ -90,10 +110,61 @@ impl Destroy {
 
 impl Delete {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        if self.soft {
-            return soft_delete(&self.secret.target(format).await?, &[], format).await;
+        let Self {
+            soft,
+            destroy,
+            if_exists,
+            review,
+            location,
+            connection,
+            ..
+        } = self;
+        let has_new_option = destroy || if_exists.if_exists || review.dry_run || review.skip_blocked;
+        let path = match (self.name, self.prefix) {
+            (Some(name), _) if !has_new_option => {
+                let confirmation = Confirmation::new(review.yes);
+                let secret = DestructionArgs {
+                    name,
+                    confirmation,
+                    location,
+                    connection,
+                };
+                return Self::run_released(&secret, soft, format).await;
+            }
+            (Some(name), _) if name.is_empty() || name.ends_with('/') => {
+                return Err(CliError::Usage("name a directory with --prefix".to_owned()));
+            }
+            (Some(name), _) => name,
+            (None, prefix) => prefix
+                .map(|prefix| {
+                    if prefix.ends_with('/') {
+                        prefix
+                    } else {
+                        prefix + "/"
+                    }
+                })
+                .expect("clap requires one of the two"),
+        };
+        if !soft && !destroy {
+            let message = "add --soft, which can be undone, or --destroy, which is permanent";
+            return Err(CliError::Usage(message.to_owned()));
         }
-        let target = self.secret.confirm("Every version", format).await?;
+        let deletion = Deletion {
+            path,
+            is_permanent: destroy,
+            if_exists,
+            review,
+            location,
+            connection,
+        };
+        deletion.run(format).await
+    }
+
+    async fn run_released(secret: &DestructionArgs, is_soft: bool, format: Format) -> Result<(), CliError> {
+        if is_soft {
+            return soft_delete(&secret.target(format).await?, &[], format).await;
+        }
+        let target = secret.confirm("Every version", format).await?;
         let was_destroyed = destroy(&target).await?;
         print_destruction(&target, was_destroyed, "deleted", format)?;
         if was_destroyed == Some(false)
