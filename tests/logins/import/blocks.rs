@@ -157,6 +157,10 @@ async fn a_block_lasts_until_its_cause_is_gone_or_accepted() {
     for path in [ADA, EVE, LDAP_CONFIG] {
         assert_eq!(report.verdict(path), "login_differs", "{path}");
     }
+    // Without that option the run fails again, but it calls no active user blocked.
+    let report = import.report(&[], 5).await;
+    assert_eq!([ADA, BOB].map(|user| report.status(user)), ["still_active"; 2]);
+    assert!(can_log_in(conclave, ADA).await);
     vault.delete(ENFORCEMENT).await;
     for options in [&["--keep", "auth/ldap/config/bindpass"][..], &[]] {
         let report = import.report(options, 0).await;

@@ -79,6 +79,19 @@ impl NamespaceCopy<'_> {
         exists && !self.is_staged(&self.role_object(mount, name)) && self.blocks.covering(&block).is_none()
     }
 
+    /// Whether a login that a restriction holds back gets no block, because an import has activated it or its block was lifted.
+    pub(super) fn stays_active(&self, object: &Object) -> bool {
+        let (mount, name) = match object {
+            Object::Role { mount, name, .. } => (mount, name.as_str()),
+            Object::AuthConfig(mount) if self.role_object(mount, CONFIG_ROLE) == *object => {
+                (mount, CONFIG_ROLE)
+            }
+            _ => return false,
+        };
+        self.admits_logins(mount, name)
+            && (self.record(object).is_some() || self.blocks.is_lifted(&self.login_target(mount, name)))
+    }
+
     /// The mount and the name of each role of the source, also of those that the token may not read.
     fn source_logins(&self) -> Vec<(String, String)> {
         let mut logins = Vec::new();

@@ -127,6 +127,12 @@ impl Blocks {
             .map(|entry| &entry.block)
     }
 
+    /// Whether a block of the same object as `block` was lifted.
+    pub(super) fn is_lifted(&self, block: &ImportBlock) -> bool {
+        let mut entries = self.entries.get(&target(block)).into_iter().flatten();
+        entries.any(|entry| entry.state == BlockState::Lifted)
+    }
+
     /// The first active block of any source that matches.
     pub(super) fn active(&self, matches: impl Fn(&ImportBlock) -> bool) -> Option<&ImportBlock> {
         self.all()

@@ -300,6 +300,11 @@ impl<'a> NamespaceCopy<'a> {
         }
         if has_failed && self.choice(&object) == Some(Choice::Keep) {
             status = Status::Kept;
+        } else if status == Status::Blocked
+            && self.restrictions.explain(&detail)
+            && self.stays_active(&object)
+        {
+            status = Status::StillActive;
         }
         let (kind, label) = (self.kind(&object), self.label(&object));
         self.report.record(kind, label, status, detail);

@@ -100,8 +100,7 @@ impl NamespaceCopy<'_> {
                             .await?;
                     restriction.is_kept = self.run.options.choices.of(&label) == Some(Choice::Keep);
                     if !restriction.is_kept {
-                        detail +=
-                            "; the roles that this restricts are blocked until you accept that with --keep";
+                        detail += "; accept that with --keep. Until then, the roles that this restricts are blocked unless they are already active";
                     }
                     self.restrictions.list.push(restriction);
                 }

@@ -74,7 +74,7 @@ pub enum Status {
     DeletedAtSource,
     /// Conclave lacks this feature.
     Unsupported,
-    /// It was deleted or disabled at the source, but still gives access in Conclave.
+    /// It was deleted, disabled or restricted at the source, but still gives access in Conclave.
     StillActive,
     /// Conclave has a different object of this name, and the operator has not chosen one.
     Conflict,
