@@ -14,6 +14,7 @@ mod documents;
 mod engine_keys;
 mod guides;
 mod hidden_spellings;
+mod history_views;
 mod installers;
 #[path = "../support/lone_node.rs"]
 mod lone_node;

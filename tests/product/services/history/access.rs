@@ -1,0 +1,98 @@
+//! What callers without `audit` see of history.
+
+use super::{history, names, native, parse_page, read_policy, write};
+use conclave_testkit::{
+    TestCluster,
+    setec::{Setec, send},
+    vault::Vault,
+};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn without_audit_a_caller_sees_what_they_may_read_and_no_other_author() {
+    let builder = TestCluster::builder()
+        .nodes(1)
+        .grant("uri:auditor", &["audit"], &[]);
+    let cluster = builder
+        .grant("uri:app", &["info", "put"], &["app/*"])
+        .start()
+        .await;
+    let root = Vault::root(&cluster);
+    let rules = [
+        "sys/policies/acl/web",
+        "secret/metadata/app/*",
+        "auth/approle/role/ci",
+    ]
+    .map(read_policy);
+    root.write_policy("reader", &rules.concat()).await;
+    write(&root, "sys/auth/approle", json!({"type": "approle"})).await;
+    write(&root, "sys/namespaces/team", json!({})).await;
+    for path in [
+        "sys/policies/acl/web",
+        "sys/policies/acl/hidden",
+        "team/sys/policies/acl/web",
+    ] {
+        write(&root, path, json!({"policy": read_policy("a")})).await;
+    }
+    for role in ["ci", "hidden"] {
+        write(&root, &format!("auth/approle/role/{role}"), json!({})).await;
+    }
+    for name in ["app/a", "hidden"] {
+        root.put(name, json!({"a": 1})).await;
+    }
+    let (app, anonymous) = (Setec::principal(&cluster, "uri:app"), Setec::new(&cluster, None));
+    app.put("app/own", b"a").await;
+    let list = |client: &Setec, query: Value| native(client, "history/list", &query);
+
+    let page = parse_page(send(list(&app, json!({}))).await);
+    assert!(page.is_restricted);
+    assert_eq!(names(&page), ["app/a", "app/own"]);
+    let authors = page
+        .changes
+        .iter()
+        .map(|change| Some(change.author.as_ref()?.principal.as_str()));
+    assert_eq!(Vec::from_iter(authors), [Some("uri:app"), None]);
+
+    let (reader, _) = root.create_token(json!({"policies": ["reader"]})).await;
+    let list_as_reader =
+        async |query| parse_page(send(list(&anonymous, query).bearer_auth(reader.token())).await);
+    let page = list_as_reader(json!({})).await;
+    assert_eq!(names(&page), ["web", "ci", "app/a", "app/own"]);
+    assert!(page.is_restricted && page.changes.iter().all(|change| change.author.is_none()));
+    let hidden = history(&cluster, json!({"secrets": {"name": "hidden"}})).await;
+    for query in [
+        json!({"change": hidden.changes[0].id}),
+        json!({"configuration": {"name": "hidden"}}),
+    ] {
+        assert!(list_as_reader(query).await.changes.is_empty());
+    }
+    root.write_policy("reader", &rules[0]).await;
+    assert_eq!(names(&list_as_reader(json!({})).await), ["web"]);
+
+    // Two tokens with the same display name are different callers.
+    root.write_policy(
+        "writer",
+        r#"path "sys/policies/acl/web" { capabilities = ["update"] }"#,
+    )
+    .await;
+    let (writer, _) = root.create_token(json!({"policies": ["writer"]})).await;
+    writer.write_policy("web", &read_policy("b")).await;
+    let page = list_as_reader(json!({})).await;
+    assert!(
+        page.changes.len() == 2 && page.changes[0].author.is_none(),
+        "{page:?}"
+    );
+
+    let auditor = Setec::principal(&cluster, "uri:auditor");
+    let page = parse_page(send(list(&auditor, json!({}))).await);
+    assert!(!page.is_restricted && page.changes.iter().all(|change| change.author.is_some()));
+    assert_eq!(names(&page), names(&history(&cluster, json!({})).await));
+
+    assert!(matches!(
+        send(list(&anonymous, json!({}))).await.status,
+        401 | 403
+    ));
+    send(native(&auditor, "history/retention", &json!({"keep_days": 1})))
+        .await
+        .expect(403);
+}
