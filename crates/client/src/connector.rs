@@ -9,8 +9,11 @@ use super::{
 };
 use conclave_files::pem;
 use conclave_outbound::{self as outbound, HttpsProxy, ProxyVariables, ServerTrust};
-use conclave_proto::messages::Authorities;
-use reqwest::{ClientBuilder, StatusCode, Url};
+use conclave_proto::{
+    history::{CHANGE_HEADER, ChangeLabel},
+    messages::Authorities,
+};
+use reqwest::{ClientBuilder, StatusCode, Url, header::HeaderMap};
 use rustls::{ClientConfig, Error as TlsError};
 use rustls_pki_types::CertificateDer;
 use std::{env, fmt, path::PathBuf, sync::Arc, time::Duration};
@@ -45,6 +48,8 @@ pub struct Connector {
     pub(super) tls: Arc<ClientConfig>,
     trust: Trust,
     route: Route,
+    /// Sent with every request to a verified node.
+    headers: HeaderMap,
 }
 
 /// Why the CA with a fingerprint could not be downloaded.
@@ -97,7 +102,15 @@ impl Connector {
             tls,
             trust,
             route,
+            headers: HeaderMap::new(),
         })
+    }
+
+    /// Makes all requests through this connector part of one change in history.
+    pub fn with_change_label(mut self, label: &ChangeLabel) -> Self {
+        let value = label.to_header().parse().expect("a label is printable ASCII");
+        self.headers.insert(CHANGE_HEADER, value);
+        self
     }
 
     /// The nodes' base URLs.
@@ -112,7 +125,7 @@ impl Connector {
 
     /// An HTTP client with that configuration and the proxy.
     pub fn http(&self) -> ClientBuilder {
-        self.http_with(self.tls())
+        self.http_with(self.tls()).default_headers(self.headers.clone())
     }
 
     /// The proxy through which this address is reached.

@@ -20,6 +20,8 @@ pub struct Api {
     namespace: String,
     credential: StepCredential,
     wrap_ttl_s: Option<u64>,
+    change_title: Option<String>,
+    if_state: Option<String>,
 }
 
 /// A successful response of Vault's API.
@@ -36,6 +38,8 @@ impl Api {
             node,
             credential: StepCredential::Caller,
             wrap_ttl_s: None,
+            change_title: None,
+            if_state: None,
         }
     }
 
@@ -72,6 +76,22 @@ impl Api {
     pub fn wrapping(&self, ttl_s: u64) -> Self {
         Self {
             wrap_ttl_s: Some(ttl_s),
+            ..self.clone()
+        }
+    }
+
+    /// The same client, whose change has this title in history.
+    pub(crate) fn titled(self, title: String) -> Self {
+        Self {
+            change_title: Some(title),
+            ..self
+        }
+    }
+
+    /// The same client, whose writes require that an object is as an event in history left it.
+    pub(crate) fn if_state(&self, state: &str) -> Self {
+        Self {
+            if_state: Some(state.to_owned()),
             ..self.clone()
         }
     }
@@ -205,6 +225,8 @@ impl Api {
             namespace: namespace.to_owned(),
             credential: self.credential.clone(),
             wrap_ttl_s: self.wrap_ttl_s,
+            change_title: self.change_title.clone(),
+            if_state: self.if_state.clone(),
             body,
         };
         self.node.send(request).await

@@ -11,6 +11,7 @@
 //! | `pki` | sets up CAs and a role, and renews an intermediate |
 //! | `database` | connects a database, and sets up its roles |
 //! | `share` | shares a value once |
+//! | `undo` | reverses a change in history |
 //! | `effective` | asks for effective access, and for the effect of a change |
 //! | `error` | why a task failed, and what it had done by then |
 //! | `permissions` | checks all permissions before the first change |
@@ -32,6 +33,7 @@ mod setup;
 pub mod share;
 pub mod sso;
 pub mod teams;
+pub mod undo;
 
 pub use api::Api;
 pub use error::TaskError;

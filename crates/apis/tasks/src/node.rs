@@ -30,6 +30,8 @@ pub trait Node: Send + Sync {
 pub struct Facts {
     /// The namespace of the task, without slashes around it. Empty for the root namespace.
     pub namespace: String,
+    /// Whether the caller presented a token or session. Only an undo runs without one.
+    pub has_token: bool,
     /// The namespace that issued the caller's token, in the same form.
     pub token_namespace: String,
     /// The entity of the caller's token.
@@ -75,6 +77,10 @@ pub struct StepRequest {
     pub credential: StepCredential,
     /// The value of `X-Vault-Wrap-TTL`, in seconds.
     pub wrap_ttl_s: Option<u64>,
+    /// Replaces the title of the task's change in history.
+    pub change_title: Option<String>,
+    /// The value of `X-Conclave-If-State`.
+    pub if_state: Option<String>,
     /// JSON, or empty.
     pub body: Zeroizing<Vec<u8>>,
 }

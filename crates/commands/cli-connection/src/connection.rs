@@ -16,7 +16,7 @@ mod source;
 mod sourced;
 mod trust;
 
-pub use settings::{ClusterSettings, use_proxy_by_default};
+pub use settings::{ClusterSettings, label_changes, use_proxy_by_default};
 pub use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
 pub use sourced::{Sourced, SourcedParser};
 pub use trust::{given_trust, preferred_trust, store_trust};
@@ -245,6 +245,13 @@ impl Connection {
     /// The timeout for a request.
     pub fn timeout(&self) -> Duration {
         self.timeout.duration()
+    }
+
+    /// The same connection with a timeout of at least `timeout_s`, for requests that are known to be slow.
+    pub fn with_timeout_of_at_least(&self, timeout_s: u64) -> Self {
+        let mut connection = self.clone();
+        connection.timeout.timeout_s = timeout_s.max(self.timeout.timeout_s);
+        connection
     }
 
     /// Applies the order of precedence. Each call reads the contexts file again, and so sees a new login.

@@ -11,6 +11,7 @@ pub mod input;
 pub mod new_file;
 pub mod omissions;
 pub mod output;
+pub mod period;
 pub mod progress;
 pub mod replacement;
 pub mod secret_content;

@@ -2,6 +2,7 @@
 
 use crate::{
     CliError,
+    connection::label_changes,
     full_only::missing_command,
     help,
     login::{add_login_options, use_login_options},
@@ -13,7 +14,7 @@ use clap::{
     ArgMatches, Args, Command, FromArgMatches, Parser,
     error::{ContextKind, ErrorKind},
 };
-use std::{ffi::OsString, process::ExitCode};
+use std::{ffi::OsString, iter, process::ExitCode};
 
 /// A binary's command line.
 pub trait Program: Parser {
@@ -94,11 +95,18 @@ pub fn run_process<P: Program>() -> ExitCode {
         // A node repeats this and logs any failure.
         let _ = conclave_platform::protect_memory();
     }
+    label_changes(&command_name(&matches));
     let format = format_for(line.options().json);
     match use_login_options(&matches).and_then(|()| line.run(format)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => report(&failure, format),
     }
+}
+
+/// The names of the subcommands, such as `import env`. Arguments are left out, because they can be secret.
+fn command_name(matches: &ArgMatches) -> String {
+    let commands = iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
+    commands.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
 /// Turns clap's response to a line into the help that was requested, or into an error with suggestions.

@@ -2,11 +2,12 @@
 
 use super::{
     CliError,
-    audit::{coverage::print_default_mount_note, selection::MountArgs, time::Period},
+    audit::{coverage::print_default_mount_note, selection::MountArgs},
     follow::{FollowOptions, data},
     output::Format,
 };
 use clap::{Args, Subcommand};
+use conclave_cli_io::period::Period;
 use conclave_proto::{audit_search::AuditSelection, events::ChangeEvent, printed_name};
 
 /// Stream changes to secrets

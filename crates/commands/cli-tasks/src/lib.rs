@@ -14,12 +14,14 @@ pub mod report;
 mod share;
 mod sso;
 mod team;
+mod undo;
 
 pub use app::App;
 pub use people::User;
 pub use share::Share;
 pub use sso::Sso;
 pub use team::Team;
+pub use undo::Undo;
 
 use conclave_cli_connection::vault::VaultSession;
 

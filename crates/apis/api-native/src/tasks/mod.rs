@@ -14,21 +14,25 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use conclave_api::{ApiResponse, AppState, middleware::Routes};
+use conclave_cluster::model::Action;
 use conclave_service::operations::ApiKind;
-use conclave_tasks::{Api, TaskError};
+use conclave_tasks::{Api, TaskError, undo::undo};
 use conclave_types::plaintext;
 use futures::FutureExt;
 use hyper::{HeaderMap, StatusCode, Uri};
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
-use steps::{StepSender, TaskRuntime};
+use steps::{StepSender, TaskNeeds, TaskRuntime};
 
 /// The routes of the tasks. `apis` serves their steps, and must not have these routes.
 pub fn task_router(apis: Router) -> Router<Arc<AppState>> {
     let routes = Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response);
-    let routes = add_setup_routes(routes);
-
-    let routes = add_people_routes(routes);
+    let routes = add_people_routes(add_setup_routes(routes));
+    let routes = routes.route(
+        "tasks/undo",
+        Action::Restore,
+        handler(undo, TaskNeeds::AnyCredential),
+    );
     Router::from(routes).layer(Extension(Arc::new(TaskRuntime::new(apis))))
 }
 
@@ -72,20 +76,20 @@ where
     R: Serialize + 'static,
     F: Future<Output = Result<R, TaskError>> + Send + 'static,
 {
-    handler(run, false)
+    handler(run, TaskNeeds::Token)
 }
 
-/// The handler of a task that uses the cluster's public address, whose lookup takes a read barrier.
+/// The handler of a task that uses the cluster's public address.
 fn task_with_address<Q, R, F>(run: fn(Api, Q) -> F) -> Methods
 where
     Q: DeserializeOwned + Send + 'static,
     R: Serialize + 'static,
     F: Future<Output = Result<R, TaskError>> + Send + 'static,
 {
-    handler(run, true)
+    handler(run, TaskNeeds::TokenAndAddress)
 }
 
-fn handler<Q, R, F>(run: fn(Api, Q) -> F, uses_address: bool) -> Methods
+fn handler<Q, R, F>(run: fn(Api, Q) -> F, needs: TaskNeeds) -> Methods
 where
     Q: DeserializeOwned + Send + 'static,
     R: Serialize + 'static,
@@ -94,7 +98,7 @@ where
     post(
         move |Extension(runtime): Extension<Arc<TaskRuntime>>, uri: Uri, headers: HeaderMap, call: Call| {
             async move {
-                let sender = StepSender::new(runtime, &call, &uri, &headers, uses_address)
+                let sender = StepSender::new(runtime, &call, &uri, &headers, needs)
                     .boxed()
                     .await?;
                 let request: Q = call.parse_body()?;

@@ -1,6 +1,7 @@
 //! Sends a task's requests through the node's own router, with the credential and address of the task's caller.
 //!
-//! A step takes over the task's concurrency slot, so a task never needs two. Only the headers that authenticate are copied.
+//! A step takes over the task's concurrency slot, so only concurrent steps need more. Only the headers that authenticate are copied,
+//! and the label that makes the steps one change in history.
 
 use super::discovery;
 use crate::{call::Call, cluster_settings::current_public_address, errors::NativeError};
@@ -12,7 +13,12 @@ use axum::{
 };
 use bytes::Bytes;
 use conclave_api::AppState;
-use conclave_proto::{messages::ErrorCode, session::SESSION_HEADER, tasks::NAMESPACE_HEADER};
+use conclave_proto::{
+    history::{CHANGE_HEADER, ChangeLabel, IF_STATE_HEADER},
+    messages::ErrorCode,
+    session::SESSION_HEADER,
+    tasks::NAMESPACE_HEADER,
+};
 use conclave_server::{RequestContext, request_authority};
 use conclave_tasks::{
     TaskError,
@@ -53,12 +59,23 @@ pub(super) struct TaskRuntime {
     waiting_tasks: Semaphore,
 }
 
+/// What a task needs before it starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TaskNeeds {
+    /// It can do without Vault's API.
+    AnyCredential,
+    Token,
+    /// The cluster's public address too, whose lookup takes a read barrier.
+    TokenAndAddress,
+}
+
 /// The node as one task sees it.
 pub(super) struct StepSender {
     runtime: Arc<TaskRuntime>,
     app: Arc<AppState>,
     request_context: Arc<RequestContext>,
     credential_headers: HeaderMap,
+    change_label: ChangeLabel,
     facts: Facts,
     deadline: Instant,
 }
@@ -78,13 +95,23 @@ impl StepSender {
         call: &Call,
         uri: &Uri,
         headers: &HeaderMap,
-        uses_address: bool,
+        needs: TaskNeeds,
     ) -> Result<Self, NativeError> {
         let invalid = |message: &str| NativeError::new(ErrorCode::InvalidRequest, message);
-        let Some(token) = call.credential.token() else {
+        let token = call.credential.token();
+        if token.is_none() && needs != TaskNeeds::AnyCredential {
             let message =
                 "access denied: a task uses Vault's API, so it needs a Vault token in X-Vault-Token";
             return Err(NativeError::new(ErrorCode::Denied, message));
+        }
+        let change_label = match headers.get(CHANGE_HEADER) {
+            Some(header) => ChangeLabel::parse(header.as_bytes())
+                .ok_or_else(|| invalid("X-Conclave-Change is malformed"))?,
+            None => ChangeLabel::new(
+                &uri.path()
+                    .trim_start_matches("/conclave/v1/tasks/")
+                    .replace('/', " "),
+            ),
         };
         if headers.contains_key(WRAP_HEADER) {
             return Err(invalid(
@@ -105,19 +132,19 @@ impl StepSender {
             }
         }
         let (app, identity) = (&call.app, call.caller.identity.as_deref());
-        let token_namespace = token
-            .leases()
+        let leases = token.and_then(|token| token.leases());
+        let token_namespace = leases
+            .as_ref()
             .map(|leases| leases.namespace.path.as_str().to_owned());
-        let public_address = match uses_address {
+        let public_address = match needs == TaskNeeds::TokenAndAddress {
             true => current_public_address(app).await?,
             false => None,
         };
         let facts = Facts {
             namespace: namespace.to_owned(),
             token_namespace: token_namespace.unwrap_or_default(),
-            entity_id: token
-                .leases()
-                .and_then(|leases| leases.token.content.entity.clone()),
+            has_token: token.is_some(),
+            entity_id: leases.and_then(|leases| leases.token.content.entity.clone()),
             auth_accessor: identity.and_then(|identity| identity.auth_accessor.clone()),
             origin: public_address.unwrap_or_else(|| {
                 format!("https://{}", request_authority(uri, headers).unwrap_or_default())
@@ -134,6 +161,7 @@ impl StepSender {
             app: app.clone(),
             request_context: call.request_context.clone(),
             credential_headers,
+            change_label,
             facts,
             deadline: Instant::now() + TASK_TIMEOUT,
         })
@@ -199,6 +227,15 @@ impl StepSender {
         }
         if !step.namespace.is_empty() {
             headers.insert(NAMESPACE_HEADER, header(&step.namespace, "namespace")?);
+        }
+        let title = step.change_title.as_ref().unwrap_or(&self.change_label.title);
+        let label = ChangeLabel {
+            key: self.change_label.key.clone(),
+            ..ChangeLabel::new(title)
+        };
+        headers.insert(CHANGE_HEADER, header(&label.to_header(), "change's title")?);
+        if let Some(state) = &step.if_state {
+            headers.insert(IF_STATE_HEADER, header(state, "state")?);
         }
         if let Some(ttl_s) = step.wrap_ttl_s {
             headers.insert(WRAP_HEADER, ttl_s.into());

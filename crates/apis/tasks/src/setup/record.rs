@@ -60,6 +60,14 @@ pub(crate) struct StoredPolicy {
 }
 
 impl Record {
+    /// The record in a policy's header, which may be forged.
+    pub(crate) fn from_policy(text: &str) -> Option<Self> {
+        let json = text
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(RECORD_PREFIX))?;
+        serde_json::from_str(json).ok()
+    }
+
     /// The paths of all objects that may exist.
     pub(crate) fn paths(&self) -> BTreeSet<String> {
         self.objects
@@ -117,7 +125,7 @@ impl StoredPolicy {
     pub(crate) fn from_view(setup: &SetupName, view: &Value) -> Self {
         let text = view["policy"].as_str().unwrap_or_default();
         let header_line = |prefix: &str| text.lines().find_map(|line| line.trim().strip_prefix(prefix));
-        let record = header_line(RECORD_PREFIX).and_then(|json| serde_json::from_str::<Record>(json).ok());
+        let record = Record::from_policy(text);
         let record = record.filter(|record| record.paths().iter().all(|path| setup.may_own(path)));
         let revision = policy_digest(setup, text);
         Self {

@@ -12,6 +12,7 @@ pub mod pki;
 pub mod share;
 pub mod sso;
 pub mod teams;
+pub mod undo;
 
 use crate::{messages::ErrorDetail, printed_name};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

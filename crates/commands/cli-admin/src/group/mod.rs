@@ -14,6 +14,7 @@ use crate::{
 };
 use clap::{ArgGroup, Args, Subcommand};
 use conclave_cli_connection::vault::{Lookup, NamespaceArgs, VaultRequest, VaultSession};
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     if_exists::IfExists,
@@ -46,6 +47,8 @@ enum Action {
     List(NamespaceArgs),
     /// Show a group's policies and members
     Show(GroupName),
+    /// Show who changed a group's policies and members
+    History(ObjectHistory),
     Create(Create),
     Update(Update),
     /// Delete a group. Its members lose its policies immediately
@@ -165,6 +168,7 @@ impl Action {
     fn scope(&self) -> &NamespaceArgs {
         match self {
             Self::List(scope) => scope,
+            Self::History(history) => &history.scope,
             Self::Show(target)
             | Self::Create(Create { target, .. })
             | Self::Update(Update { target, .. })
@@ -176,6 +180,7 @@ impl Action {
         match self {
             Self::List(_) => list(session, format).await,
             Self::Show(target) => show(session, &target.name, format).await,
+            Self::History(history) => history.print(&[("group", &history.name)], format).await,
             Self::Create(create) => create.run(session, format).await,
             Self::Update(update) => update.run(session, format).await,
             Self::Delete {

@@ -14,6 +14,7 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::{Lookup, NamespaceArgs, VaultRequest, VaultSession};
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     if_exists::IfExists,
@@ -47,6 +48,8 @@ enum Action {
     ///
     /// Requires `operate`. A token needs `read` on sys/policies/acl/NAME.
     Show(PolicyName),
+    /// Show who changed a policy, and which lines
+    History(ObjectHistory),
     /// Create a policy
     ///
     /// It applies immediately to anyone who already has its name. A token needs `update` on sys/policies/acl/NAME.
@@ -138,6 +141,7 @@ impl Action {
                 // A carriage return would be shown as a replacement character.
                 format.print(&policy, || policy.text.trim_end().replace("\r\n", "\n"))
             }
+            Self::History(history) => history.run("policy", format).await,
             Self::Create(create) => create.options.run(create.mode(), format).await,
             Self::Update(write) => write.run(WriteMode::Update, format).await,
             Self::Write(write) => write.run(WriteMode::CreateOrUpdate, format).await,

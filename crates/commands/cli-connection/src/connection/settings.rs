@@ -9,15 +9,20 @@ use conclave_client::{
     Client, Settings,
     connector::{self, Connector, Trust, USE_PROXY_VARIABLE},
 };
+use conclave_proto::history::ChangeLabel;
 use reqwest::Url;
 use std::{
     env,
     path::PathBuf,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 static IS_PROXY_DEFAULT: AtomicBool = AtomicBool::new(false);
+static CHANGE_LABEL: OnceLock<ChangeLabel> = OnceLock::new();
 
 /// Like the client's `Settings`, with more ways to trust the nodes.
 #[derive(Clone, Debug)]
@@ -68,7 +73,11 @@ impl ClusterSettings {
     fn connector_with(&self, has_ca_file: bool) -> Result<Connector, CliError> {
         let (trust, identity) = (self.trust.clone(), self.identity.as_ref());
         let uses_proxy = uses_proxy(has_ca_file)?;
-        Ok(Connector::new(&self.addresses, trust, identity, uses_proxy)?)
+        let connector = Connector::new(&self.addresses, trust, identity, uses_proxy)?;
+        Ok(match CHANGE_LABEL.get() {
+            Some(label) => connector.with_change_label(label),
+            None => connector,
+        })
     }
 }
 
@@ -86,6 +95,11 @@ impl From<Settings> for ClusterSettings {
 /// Makes this process use `HTTPS_PROXY` also with a CA file, unless the user turns that off.
 pub fn use_proxy_by_default() {
     IS_PROXY_DEFAULT.store(true, Ordering::Relaxed);
+}
+
+/// Makes all that this process changes in a cluster one change with this title. Only the first call takes effect.
+pub fn label_changes(title: &str) {
+    CHANGE_LABEL.get_or_init(|| ChangeLabel::new(title));
 }
 
 fn uses_proxy(has_ca_file: bool) -> Result<bool, CliError> {

@@ -12,7 +12,6 @@
 //! | `coverage` | notices about what a result covers |
 //! | `rows` | table, CSV and JSON output |
 //! | `entry_row` | the columns of an entry |
-//! | `time` | the `--since` and `--until` options |
 //! | `pages` | pagination |
 
 mod callers;
@@ -26,7 +25,6 @@ mod list;
 pub mod pages;
 pub mod rows;
 pub mod selection;
-pub(crate) mod time;
 
 use super::{CliError, output::Format};
 use clap::{Args, Subcommand};

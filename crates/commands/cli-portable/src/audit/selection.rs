@@ -1,8 +1,8 @@
 //! The filter options that the audit commands and the reports share.
 
-use super::time::Period;
 use crate::CliError;
 use clap::Args;
+use conclave_cli_io::period::Period;
 use conclave_proto::audit_search::AuditSelection;
 
 /// All filters.

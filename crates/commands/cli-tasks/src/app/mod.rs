@@ -16,6 +16,7 @@ use conclave_cli_connection::{
     login::sign_aws_login,
     vault::{NamespaceArgs, VaultSession},
 };
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     if_exists::IfExists,
@@ -84,6 +85,8 @@ enum AppCommand {
         #[command(flatten)]
         scope: NamespaceArgs,
     },
+    /// Show who changed an application's policy, or a role of this name in any mount
+    History(ObjectHistory),
     /// Check that an application can log in and read, without reading a value
     ///
     /// With a credential, a node logs in and revokes the token afterwards. For AppRole it can use a temporary secret ID.
@@ -166,6 +169,7 @@ impl App {
                 AppCommand::Create { options, .. } => &options.scope,
                 AppCommand::Update { change, .. } | AppCommand::Change(change) => &change.options.scope,
                 AppCommand::Delete { removal, .. } | AppCommand::Remove(removal) => &removal.scope,
+                AppCommand::History(history) => &history.scope,
                 AppCommand::List { scope }
                 | AppCommand::Show { scope, .. }
                 | AppCommand::Check { scope, .. }
@@ -197,6 +201,12 @@ impl AppCommand {
             }
             Self::Update { change, if_exists } => change.run(session, if_exists.into(), format).await,
             Self::Change(change) => change.run(session, OnAbsent::SucceedIfRepeated, format).await,
+            Self::History(history) => {
+                let policy = format!("app-{}", history.name);
+                history
+                    .print(&[("policy", &policy), ("role", &history.name)], format)
+                    .await
+            }
             Self::List { .. } => list(session, format).await,
             Self::Show { name, .. } => show(session, name, format).await,
             Self::Check {

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `accounts` | `user create`, `password`, `delete` and `enable` |
+//! | `history` | `user history` |
 //! | `links` | `user link` and `unlink` |
 //! | `names` | finds the userpass user that a name means |
 //! | `offboard` | `user offboard` |
@@ -10,6 +11,7 @@
 //! | `views` | the list and details of people |
 
 mod accounts;
+mod history;
 mod links;
 mod names;
 mod offboard;
@@ -21,6 +23,7 @@ pub(crate) use names::find_people;
 use crate::removal::OnAbsent;
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{CliError, output::Format};
 use futures::{FutureExt, future::LocalBoxFuture};
 
@@ -51,6 +54,10 @@ enum Action {
         #[command(flatten)]
         scope: NamespaceArgs,
     },
+    /// Show who changed a person or their userpass user
+    ///
+    /// Their memberships are in `conclave group history` and `conclave team history`.
+    History(ObjectHistory),
     Create(accounts::Create),
     #[command(hide = true)]
     Add(accounts::Create),
@@ -88,6 +95,7 @@ impl Action {
         match self {
             Self::List { scope, .. } | Self::Show { scope, .. } => scope,
             Self::Create(command) | Self::Add(command) => &command.user.scope,
+            Self::History(history) => &history.scope,
             Self::Password(command) => &command.user.scope,
             Self::Delete(command) => &command.removal.user.scope,
             Self::Remove(command) => &command.user.scope,
@@ -104,6 +112,7 @@ impl Action {
             Self::Create(command) | Self::Add(command) => {
                 command.run(session, matches!(self, Self::Add(_)), format).await
             }
+            Self::History(history) => history::print(session, history, format).await,
             Self::Password(command) => command.run(session, format).await,
             Self::Delete(accounts::Delete { removal, if_exists }) => {
                 removal.run(session, if_exists.into(), format).await

@@ -10,6 +10,7 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     if_exists::IfExists,
@@ -64,6 +65,8 @@ enum TeamCommand {
         #[command(flatten)]
         scope: NamespaceArgs,
     },
+    /// Show who changed a team's policy and members
+    History(ObjectHistory),
     /// Delete a team. Its members lose its access and the leases from it immediately; its secrets stay
     Delete {
         #[command(flatten)]
@@ -117,6 +120,7 @@ impl Team {
                 TeamCommand::Update { change, .. } | TeamCommand::Change(change) => &change.options.scope,
                 TeamCommand::Delete { removal, .. } | TeamCommand::Remove(removal) => &removal.scope,
                 TeamCommand::Repair(repair) => &repair.scope,
+                TeamCommand::History(history) => &history.scope,
                 TeamCommand::List { scope } | TeamCommand::Show { scope, .. } => scope,
             };
             VaultSession::run(scope, format, async |session| {
@@ -140,6 +144,12 @@ impl TeamCommand {
             Self::Update { change, if_exists } => change.run(session, if_exists.into(), format).await,
             Self::Change(change) => change.run(session, OnAbsent::SucceedIfRepeated, format).await,
             Self::Repair(repair) => repair.run(session, format).await,
+            Self::History(history) => {
+                let name = format!("team-{}", history.name);
+                history
+                    .print(&[("policy", &name), ("group", &name)], format)
+                    .await
+            }
             Self::List { .. } => {
                 let teams: Vec<teams::Team> = list_all(session, "teams/list").await?;
                 let names = PrefixNames::of(session).await;

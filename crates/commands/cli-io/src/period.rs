@@ -5,7 +5,7 @@ use jiff::{Span, Timestamp, Zoned, civil};
 
 /// A time range.
 #[derive(Args, Debug)]
-pub(crate) struct Period {
+pub struct Period {
     /// Start at this time: 2026-01-31T12:00:00Z, a local time ("2026-01-31 12:00", 12:00), today, yesterday
     /// (both at midnight), or an age (90m, 12h, "2 days ago")
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
@@ -17,21 +17,23 @@ pub(crate) struct Period {
 
 impl Period {
     /// The start, in Unix milliseconds.
-    pub(crate) fn since_ms(&self) -> Option<u64> {
+    pub fn since_ms(&self) -> Option<u64> {
         self.since.map(to_unix_ms)
     }
 
     /// The exclusive end, in Unix milliseconds.
-    pub(crate) fn until_ms(&self) -> Option<u64> {
+    pub fn until_ms(&self) -> Option<u64> {
         self.until.map(to_unix_ms)
     }
 }
 
-fn to_unix_ms(time: Timestamp) -> u64 {
+/// Times before 1970 become 0.
+pub fn to_unix_ms(time: Timestamp) -> u64 {
     u64::try_from(time.as_millisecond()).unwrap_or(0)
 }
 
-fn parse_time(text: &str) -> Result<Timestamp, String> {
+/// Parses a time in the forms that `--since` accepts.
+pub fn parse_time(text: &str) -> Result<Timestamp, String> {
     parse_time_at(text.trim(), &Zoned::now()).ok_or_else(|| {
         "expected a time such as 2026-01-31T12:00:00Z, \"2026-01-31 12:00\" or yesterday, or an age such \
          as 12h or \"2 days ago\""

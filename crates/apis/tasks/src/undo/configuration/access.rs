@@ -1,0 +1,159 @@
+//! Finds out who gains and who loses what by the steps, before they are executed.
+
+use super::{Fields, ObjectStep, list_of, members};
+use crate::{Api, effective, setup::objects::ENDS_FIELD};
+use conclave_proto::tasks::effective::{
+    AccessChange, AccessChanges, AccessHolder, AccessQuery, ChangeQuery, GroupChange, PolicyChange,
+    TokenQuery,
+};
+use serde_json::{Value, json};
+
+/// Each evaluation can take seconds in a large organization.
+const EVALUATIONS_MAX: usize = 30;
+
+pub(in crate::undo) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> AccessChanges {
+    let (mut result, mut queries) = (AccessChanges::default(), Vec::new());
+    let mut policies: Vec<&ObjectStep> = steps.iter().filter(|step| step.kind == "policy").collect();
+    let mut others = Vec::new();
+    for step in steps {
+        let mut query = ChangeQuery::default();
+        match step.kind.as_str() {
+            "policy" | "password policy" => continue,
+            "group" => query.group = Some(group_change(step)),
+            "role" | "user" if step.path.starts_with("auth/") => {
+                let role = |fields: &Option<Fields>| fields.clone().map(Value::Object);
+                let roles = [role(&step.current), role(&step.target)];
+                query.role = Some(roles.map(|role| effective::role_query(&step.path, role.as_ref())));
+            }
+            _ => {
+                others.push(step);
+                continue;
+            }
+        }
+        // A group or role and its policy can each grant nothing without the other.
+        let is_attached = |policy: &&ObjectStep| {
+            let mut names = step.current.iter().chain(&step.target).flat_map(policy_names);
+            policy.namespace == step.namespace && names.any(|name| name == policy.name)
+        };
+        let position = policies.iter().position(is_attached);
+        query.policy = position.map(|position| policy_change(policies.remove(position)));
+        queries.push((step, query));
+    }
+    for step in policies {
+        let policy = Some(policy_change(step));
+        queries.push((
+            step,
+            ChangeQuery {
+                policy,
+                ..ChangeQuery::default()
+            },
+        ));
+    }
+    if queries.len() + others.len() > 1 {
+        let gap = "What the steps give only in combination: each was evaluated against the present";
+        result.unknown.insert(gap.to_owned());
+    }
+    if queries.len().max(others.len()) > EVALUATIONS_MAX {
+        result.unknown.insert(format!(
+            "The effect of some steps: {EVALUATIONS_MAX} of a kind were evaluated"
+        ));
+    }
+    for (step, query) in queries.iter().take(EVALUATIONS_MAX) {
+        let changes = effective::changes(&api.in_namespace(&step.namespace), query).await;
+        result.changes.extend(changes.changes);
+        result.at_end_dates.extend(changes.at_end_dates);
+        result.unknown.extend(changes.unknown);
+    }
+    for step in others.into_iter().take(EVALUATIONS_MAX) {
+        add_policies_of(&api.in_namespace(&step.namespace), step, &mut result).await;
+    }
+    result.changes.sort_by_key(|change| !change.widens);
+    result
+}
+
+/// For a person, a mapping or settings: what the policies allow that it gets back or loses.
+async fn add_policies_of(api: &Api, step: &ObjectStep, result: &mut AccessChanges) {
+    let [current, target] =
+        [&step.current, &step.target].map(|fields| Vec::from_iter(fields.iter().flat_map(policy_names)));
+    let mut change = AccessChange::default();
+    for (rows, these, those) in [
+        (&mut change.gains, &target, &current),
+        (&mut change.loses, &current, &target),
+    ] {
+        let policies: Vec<String> = these
+            .iter()
+            .filter(|name| !those.contains(name))
+            .cloned()
+            .collect();
+        if !policies.is_empty() {
+            let tokens = [TokenQuery {
+                policies,
+                entity: None,
+            }]
+            .into();
+            let access = effective::access(
+                api,
+                &AccessQuery {
+                    tokens,
+                    ..AccessQuery::default()
+                },
+            )
+            .await;
+            *rows = access.rows.unwrap_or_default();
+            result.unknown.extend(access.unknown);
+        }
+    }
+    if current == target && step.kind != "person" {
+        result
+            .unknown
+            .insert(format!("Whom the fields of {} admit, and to what", step.subject));
+    }
+    if !(change.gains.is_empty() && change.loses.is_empty()) {
+        change.who.push(AccessHolder {
+            kind: if step.kind == "person" { "person" } else { "login" }.to_owned(),
+            id: step.path.clone(),
+            name: step.name.clone(),
+        });
+        result.changes.push(change);
+    }
+}
+
+fn policy_names(fields: &Fields) -> Vec<String> {
+    // A GitHub mapping has them in one text.
+    let joined = fields.get("value").and_then(Value::as_str).unwrap_or_default();
+    let joined = joined
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned);
+    joined
+        .chain(list_of(fields, "policies"))
+        .chain(list_of(fields, "token_policies"))
+        .collect()
+}
+
+fn policy_change(step: &ObjectStep) -> PolicyChange {
+    let text = step
+        .target
+        .as_ref()
+        .and_then(|fields| fields.get("policy")?.as_str());
+    PolicyChange {
+        name: step.name.clone(),
+        text: text.unwrap_or_default().to_owned(),
+        compare_with: Vec::new(),
+    }
+}
+
+fn group_change(step: &ObjectStep) -> GroupChange {
+    let target = json!(step.target);
+    let list = |name: &str| serde_json::from_value(target[name].clone()).unwrap_or_default();
+    GroupChange {
+        name: step.name.clone(),
+        delete: step.target.is_none(),
+        policies: list("policies"),
+        member_entity_ids: list(members::ENTITIES),
+        member_group_ids: list(members::GROUPS),
+        member_ends_ms: serde_json::from_value(target[ENDS_FIELD].clone()).unwrap_or_default(),
+        ..GroupChange::default()
+    }
+}

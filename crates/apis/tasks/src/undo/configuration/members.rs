@@ -1,0 +1,125 @@
+//! A group's lists of members. History has only their changes, and a write needs them whole.
+
+use super::{Fields, ObjectStep, list_of};
+use crate::{
+    Api, TaskError,
+    api::strings,
+    permissions::unless_denied,
+    setup::objects::{ENDS_FIELD, digest_of},
+};
+use conclave_proto::history::ConfigurationEvent;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const ENTITIES: &str = "member_entity_ids";
+pub(super) const GROUPS: &str = "member_group_ids";
+pub(super) const LISTS: [&str; 2] = [ENTITIES, GROUPS];
+
+/// By list and ID: the member's name, and whether they were added or removed.
+pub(super) type NetChanges = BTreeMap<(String, String), (String, bool)>;
+
+pub(super) fn net_changes<'a>(events: impl Iterator<Item = &'a ConfigurationEvent>) -> NetChanges {
+    let mut changes = NetChanges::new();
+    for (list, difference) in events.flat_map(|event| &event.difference.members) {
+        for (members, is_added) in [(&difference.added, true), (&difference.removed, false)] {
+            for (id, name) in members {
+                let key = (list.clone(), id.clone());
+                if changes.remove(&key).is_none() {
+                    changes.insert(key, (name.clone(), is_added));
+                }
+            }
+        }
+    }
+    changes
+}
+
+/// Adds the lists to a step for an internal group. Returns false if the group has vanished.
+pub(super) async fn complete(
+    api: &Api,
+    step: &mut ObjectStep,
+    changes: NetChanges,
+    obstacles: &mut Vec<String>,
+) -> Result<bool, TaskError> {
+    let Some(target) = step.target.as_mut().filter(|target| target["type"] == "internal") else {
+        return Ok(true);
+    };
+    let mut group = Value::Null;
+    if step.current.is_some() {
+        let Some(stored_group) = api.read(&step.path).await? else {
+            return Ok(false);
+        };
+        group = stored_group;
+    }
+    for list in LISTS {
+        let mut ids = BTreeSet::from_iter(strings(&group[list]));
+        if let Some(current) = &mut step.current {
+            current.insert(list.to_owned(), json!(ids));
+        }
+        for ((_, id), (name, was_added)) in changes
+            .iter()
+            .filter(|((changed_list, _), _)| changed_list == list)
+        {
+            if *was_added && ids.remove(id) {
+                step.members
+                    .entry(list.to_owned())
+                    .or_default()
+                    .removed
+                    .insert(id.clone(), name.clone());
+            } else if !was_added && !ids.contains(id) {
+                if let Some(reason) = why_not_member(api, list, id).await? {
+                    obstacles.push(format!("{name} does not become a member again: {reason}"));
+                    continue;
+                }
+                ids.insert(id.clone());
+                step.members
+                    .entry(list.to_owned())
+                    .or_default()
+                    .added
+                    .insert(id.clone(), name.clone());
+            }
+        }
+        target.insert(list.to_owned(), json!(ids));
+    }
+    drop_ends_of_others(target);
+    // Postponing an end can give a membership back too.
+    for (id, end) in group[ENDS_FIELD].as_object().into_iter().flatten() {
+        let is_postponed = target[ENDS_FIELD][id]
+            .as_u64()
+            .is_none_or(|end_ms| Some(end_ms) > end.as_u64());
+        if is_postponed
+            && list_of(target, ENTITIES).contains(id)
+            && let Some(reason) = why_not_member(api, ENTITIES, id).await?
+        {
+            obstacles.push(format!("the membership of {id} keeps its end: {reason}"));
+            target[ENDS_FIELD][id] = end.clone();
+        }
+    }
+    Ok(true)
+}
+
+async fn why_not_member(api: &Api, list: &str, id: &str) -> Result<Option<&'static str>, TaskError> {
+    let kind = if list == ENTITIES { "entity" } else { "group" };
+    Ok(
+        match unless_denied(api.read(&format!("identity/{kind}/id/{id}")).await)? {
+            None => Some("you may not read whether they are disabled or deleted"),
+            Some(None) => Some("they were deleted"),
+            Some(Some(member)) => (member["disabled"] == true).then_some("they are disabled or offboarded"),
+        },
+    )
+}
+
+/// A write may give an end only to a member.
+pub(super) fn drop_ends_of_others(group: &mut Fields) {
+    if group.contains_key(ENTITIES) {
+        let members = list_of(group, ENTITIES);
+        if let Some(Value::Object(ends)) = group.get_mut(ENDS_FIELD) {
+            ends.retain(|id, _| members.contains(id));
+        }
+    }
+}
+
+/// Whether the response to a read has what `fields` writes.
+pub(super) fn is_same_group(group: &Value, fields: &Fields) -> bool {
+    let written = fields.keys().map(|field| (field.clone(), group[field].clone()));
+    digest_of(&Value::Object(written.collect())) == digest_of(&json!(fields))
+}

@@ -1,0 +1,325 @@
+//! Plans the steps for configuration. Each writes an object as it was, or deletes it.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `limits` | what an undo never writes or deletes |
+//! | `members` | a group's lists of members |
+//! | `setups` | keeps the objects of a team, an application or single sign-on together |
+//! | `access` | who gains and who loses what |
+//! | `execution` | the order of the writes, and their verification |
+
+mod access;
+mod execution;
+mod limits;
+mod members;
+mod setups;
+
+pub(super) use access::access_changes;
+pub(super) use execution::execute;
+
+use super::{
+    obstacle,
+    timeline::{Timeline, Timelines},
+    warn_of_new,
+};
+use crate::{Api, TaskError, api::strings, permissions::Permissions, setup::objects::GROUPS_PATH};
+use conclave_proto::{
+    history::{ConfigurationEvent, MemberDifference, ObjectDifference},
+    messages::ErrorCode,
+    tasks::undo::{UndoReport, UndoStep},
+};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An object as it is written, with its members if they change.
+type Fields = Map<String, Value>;
+
+/// The fields that a view has for information. Other routes change them.
+const UNWRITABLE_FIELDS: [&str; 2] = ["alias", "aliases"];
+/// The lists whose items give access.
+const GRANTING_LISTS: [&str; 4] = ["policies", "token_policies", members::ENTITIES, members::GROUPS];
+/// These steps are sequential, and a task has no time for more.
+const OBJECTS_MAX: usize = 2_000;
+
+/// What an undo does to one object.
+#[derive(Serialize)]
+pub(super) struct ObjectStep {
+    subject: String,
+    kind: String,
+    name: String,
+    object: String,
+    namespace: String,
+    path: String,
+    /// The state and time of its latest event.
+    state: String,
+    state_ms: u64,
+    /// `None` if it does not exist.
+    current: Option<Fields>,
+    /// `None` if it is to be deleted.
+    target: Option<Fields>,
+    /// The changes of its members, with their names.
+    members: BTreeMap<String, MemberDifference>,
+}
+
+/// What the plan finds out about one object.
+#[derive(Default)]
+struct Finding {
+    step: Option<ObjectStep>,
+    is_conflict: bool,
+    /// Why it, or a part of it, cannot be undone.
+    obstacles: Vec<String>,
+    /// The ID of a group that an earlier undo created in place of this deleted one.
+    successor_id: Option<String>,
+}
+
+impl ObjectStep {
+    pub(super) fn describe(&self) -> UndoStep {
+        let action = match (&self.current, &self.target) {
+            (None, _) if self.kind == "group" => "create it again, with a new ID",
+            (None, _) => "create it again",
+            (_, None) if limits::forbids_creation(&self.kind, &self.path) => {
+                "delete it, which cannot be undone"
+            }
+            (_, None) => "delete it",
+            _ => "change it back",
+        };
+        let shown = |fields: &Option<Fields>| fields.as_ref().map(|fields| without(fields, &members::LISTS));
+        UndoStep {
+            subject: self.subject.clone(),
+            action: action.to_owned(),
+            difference: Some(ObjectDifference {
+                before: shown(&self.current),
+                after: shown(&self.target),
+                members: self.members.clone(),
+                ..ObjectDifference::default()
+            }),
+            ..UndoStep::default()
+        }
+    }
+
+    fn capability(&self) -> &'static str {
+        match (&self.current, &self.target) {
+            (_, None) => "delete",
+            (None, _) if self.kind == "role" => "create",
+            _ => "update",
+        }
+    }
+}
+
+pub(super) async fn plan(
+    api: &Api,
+    timelines: &Timelines,
+    deletes_new: bool,
+    report: &mut UndoReport,
+) -> Result<Vec<ObjectStep>, TaskError> {
+    if timelines.objects.len() > OBJECTS_MAX {
+        let message = format!(
+            "nothing was changed, because an undo takes at most {OBJECTS_MAX} objects; select fewer with --kind"
+        );
+        return Err(TaskError::new(ErrorCode::TooLarge, message));
+    }
+    let mut findings = Vec::new();
+    for timeline in &timelines.objects {
+        findings.push(match api.facts().has_token {
+            true => examine(api, timeline).await?,
+            false => Finding::impossible("undoing configuration needs a Vault token"),
+        });
+    }
+    report.needs_token = !api.facts().has_token && !findings.is_empty();
+
+    let successor_ids: Vec<String> = findings
+        .iter()
+        .filter_map(|finding| finding.successor_id.clone())
+        .collect();
+    let mut new_objects = Vec::new();
+    for (finding, timeline) in findings.iter_mut().zip(&timelines.objects) {
+        let latest = timeline.latest();
+        let is_successor = |path: &String| successor_ids.iter().any(|id| path.ends_with(id));
+        if latest.event.path.as_ref().is_some_and(is_successor)
+            && timeline.first().event.difference.before.is_none()
+        {
+            *finding = Finding::default();
+        } else if !deletes_new
+            && timeline.first().event.difference.before.is_none()
+            && latest.event.difference.after.is_some()
+        {
+            *finding = Finding::default();
+            new_objects.push(latest.subject.clone());
+        }
+    }
+    warn_of_new(report, &new_objects);
+    setups::keep_together(timelines, &mut findings);
+
+    let (mut steps, mut permissions) = (Vec::new(), BTreeMap::<String, Permissions>::new());
+    for (finding, timeline) in findings.into_iter().zip(&timelines.objects) {
+        let subject = &timeline.latest().subject;
+        report.obstacles.extend(
+            finding
+                .obstacles
+                .into_iter()
+                .map(|reason| obstacle(subject, reason)),
+        );
+        report
+            .conflicts
+            .extend(finding.is_conflict.then(|| timeline.conflict(subject)));
+        if let Some(step) = finding.step {
+            permissions
+                .entry(step.namespace.clone())
+                .or_default()
+                .require(&step.path, &[step.capability()]);
+            steps.push(step);
+        }
+    }
+    for (namespace, permissions) in &permissions {
+        permissions.check(&api.in_namespace(namespace)).await?;
+    }
+    if steps
+        .iter()
+        .any(|step| step.kind == "role" && step.current.is_some())
+    {
+        let warning = "An undo revokes nothing. The tokens, certificates and credentials that a role issued stay valid.";
+        report.warnings.push(warning.to_owned());
+    }
+    steps.sort_by(|one, other| one.subject.cmp(&other.subject));
+    Ok(steps)
+}
+
+impl Finding {
+    fn impossible(reason: &str) -> Self {
+        Self {
+            obstacles: vec![reason.to_owned()],
+            ..Self::default()
+        }
+    }
+
+    fn conflict() -> Self {
+        Self {
+            is_conflict: true,
+            ..Self::default()
+        }
+    }
+}
+
+async fn examine(api: &Api, timeline: &Timeline<ConfigurationEvent>) -> Result<Finding, TaskError> {
+    let (latest, first, left) = (
+        timeline.latest(),
+        &timeline.first().event,
+        timeline.last_selected(),
+    );
+    let (event, before) = (&latest.event, &first.difference.before);
+    let writable =
+        |fields: &Option<Fields>| fields.as_ref().map(|fields| without(fields, &UNWRITABLE_FIELDS));
+    let (target, current) = (writable(before), writable(&event.difference.after));
+    if target.is_none() && current.is_none() {
+        return Ok(Finding::default());
+    }
+    if timeline
+        .0
+        .iter()
+        .any(|entry| entry.event.difference.is_incomplete)
+    {
+        return Ok(Finding::impossible("history lacks its contents"));
+    }
+    let mut finding = Finding {
+        obstacles: limits::omissions(timeline),
+        ..Finding::default()
+    };
+    let member_changes = members::net_changes(timeline.selected());
+    if target == current && member_changes.is_empty() {
+        return Ok(finding);
+    }
+    let (Some(namespace), Some(path)) = (&event.namespace, &event.path) else {
+        return Ok(Finding::impossible(limits::MOUNT_IS_GONE));
+    };
+    if let Some(reason) = limits::prohibition(timeline, path, current.as_ref(), target.as_ref()) {
+        return Ok(Finding::impossible(reason));
+    }
+    let mut step = ObjectStep {
+        subject: latest.subject.clone(),
+        kind: event.kind.clone(),
+        name: event.name.clone(),
+        object: event.object.clone(),
+        namespace: namespace.clone(),
+        path: path.clone(),
+        state: event.state.clone(),
+        state_ms: latest.time_ms,
+        current,
+        target,
+        members: BTreeMap::new(),
+    };
+    let has_changed = !is_on_the_way(
+        step.current.as_ref(),
+        writable(&left.difference.after).as_ref(),
+        step.target.as_ref(),
+    ) || timeline.interleaved().next().is_some()
+        || members::net_changes(timeline.others())
+            .keys()
+            .any(|member| !member_changes.contains_key(member));
+    if step.kind == "group" {
+        let api = api.in_namespace(namespace);
+        if !members::complete(&api, &mut step, member_changes, &mut finding.obstacles).await? {
+            return Ok(Finding::conflict());
+        }
+        if let (None, Some(target)) = (&step.current, &step.target) {
+            // A deleted group's ID cannot be used again, and a write by name would replace a namesake.
+            step.path = format!("{GROUPS_PATH}{}", target["name"].as_str().unwrap_or_default());
+            match api.read(&step.path).await? {
+                Some(group) if members::is_same_group(&group, target) => {
+                    finding.successor_id = group["id"].as_str().map(str::to_owned);
+                    return Ok(finding);
+                }
+                Some(_) => return Ok(Finding::impossible("another group has its name now")),
+                None => {}
+            }
+        }
+    }
+    if step.current == step.target {
+        return Ok(finding);
+    }
+    if has_changed {
+        return Ok(Finding::conflict());
+    }
+    finding.step = Some(step);
+    Ok(finding)
+}
+
+/// Whether each field is as the events `left` it, or as an interrupted undo did.
+fn is_on_the_way(current: Option<&Fields>, left: Option<&Fields>, target: Option<&Fields>) -> bool {
+    let (Some(current), Some(left), Some(target)) = (current, left, target) else {
+        return current == left;
+    };
+    let narrowed = narrowed(left, target);
+    let mut fields = current.keys().chain(left.keys());
+    fields.all(|field| {
+        [left, target, &narrowed]
+            .iter()
+            .any(|known| known.get(field) == current.get(field))
+    })
+}
+
+/// `current` without the policies and members that `target` lacks.
+fn narrowed(current: &Fields, target: &Fields) -> Fields {
+    let mut fields = current.clone();
+    for list in GRANTING_LISTS {
+        if let Some(Value::Array(items)) = fields.get_mut(list) {
+            let kept = list_of(target, list);
+            items.retain(|item| item.as_str().is_some_and(|item| kept.contains(item)));
+        }
+    }
+    members::drop_ends_of_others(&mut fields);
+    if target.get("disabled") == Some(&json!(true)) {
+        fields.insert("disabled".to_owned(), json!(true));
+    }
+    fields
+}
+
+fn list_of(fields: &Fields, list: &str) -> BTreeSet<String> {
+    fields.get(list).into_iter().flat_map(strings).collect()
+}
+
+fn without(fields: &Fields, names: &[&str]) -> Fields {
+    let mut fields = fields.clone();
+    fields.retain(|name, _| !names.contains(&name.as_str()));
+    fields
+}

@@ -1,0 +1,134 @@
+//! `undo`, which reverses a change or returns objects to an earlier time.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `timeline` | reads the events of the objects to undo |
+//! | `secrets` | plans and executes the steps for secrets |
+//! | `configuration` | the same for policies, groups, people, roles and settings |
+//!
+//! A plan leads from what exists now to what existed before, and nothing else is stored. So an object that is already as it
+//! was needs no step, and repeating an interrupted undo finishes it.
+
+mod configuration;
+mod secrets;
+mod timeline;
+
+use crate::{Api, TaskError, setup::objects::digest_text};
+use conclave_proto::tasks::undo::{UndoObstacle, UndoReport, UndoRequest, UndoStep, UndoStepState};
+use conclave_types::time::format_time_ms;
+use futures::{FutureExt, future::BoxFuture};
+use serde_json::json;
+use timeline::Timelines;
+
+pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoReport, TaskError>> {
+    async move {
+        let api = api.titled(title(&request)?);
+        api.facts().require_version_15("undo")?;
+        let mut report = UndoReport {
+            dry_run: request.dry_run,
+            ..UndoReport::default()
+        };
+        let timelines = Timelines::read(&api, &request, &mut report).await?;
+        let deletes_new = request.delete_new || request.change.is_some();
+        let objects = configuration::plan(&api, &timelines, deletes_new, &mut report)
+            .boxed()
+            .await?;
+        let secrets = secrets::plan(&api, &timelines.secrets, deletes_new, &mut report)
+            .boxed()
+            .await?;
+        drop(timelines);
+        report.plan = digest(&objects, &secrets);
+        report
+            .steps
+            .extend(objects.iter().map(configuration::ObjectStep::describe));
+        report
+            .steps
+            .extend(secrets.iter().map(secrets::SecretStep::describe));
+        if request.dry_run {
+            if !objects.is_empty() {
+                report.access_changes = Some(configuration::access_changes(&api, &objects).await);
+            }
+            return Ok(report);
+        }
+        check_approval(&request, &report)?;
+
+        let (object_results, secret_results) = report.steps.split_at_mut(objects.len());
+        configuration::execute(&api, &objects, object_results)
+            .boxed()
+            .await;
+        if object_results.iter().all(is_done) {
+            secrets::execute(&api, &secrets, secret_results).boxed().await;
+            let (done, rest) =
+                secret_results.split_at(secret_results.iter().take_while(|step| is_done(step)).count());
+            if !rest.is_empty() && rest.iter().all(|step| step.state == UndoStepState::Planned) {
+                report.next = Some(digest(&[], &secrets[done.len()..]));
+            }
+        }
+        report.is_complete = report.obstacles.is_empty() && report.steps.iter().all(is_done);
+        Ok(report)
+    }
+    .boxed()
+}
+
+/// Checks the request, and returns the title of the change that it makes.
+fn title(request: &UndoRequest) -> Result<String, TaskError> {
+    if !request.dry_run && request.plan.is_none() {
+        return Err(TaskError::invalid("plan: it is missing; a dry run returns it"));
+    }
+    let has_filter = request.secrets.is_some() || request.configuration.is_some();
+    match (&request.change, request.to_ms) {
+        (Some(change), None) if !request.delete_new => Ok(format!("undo {change}")),
+        (Some(_), None) => Err(TaskError::invalid("delete_new: it needs to_ms")),
+        (None, Some(to_ms)) if has_filter => Ok(format!("undo to {}", format_time_ms(to_ms))),
+        _ => Err(TaskError::invalid(
+            "give either change, or to_ms with secrets or configuration",
+        )),
+    }
+}
+
+/// Covers all that the steps write, and their conditions.
+fn digest(objects: &[configuration::ObjectStep], secrets: &[secrets::SecretStep]) -> String {
+    digest_text(&json!([objects, secrets]).to_string())
+}
+
+fn check_approval(request: &UndoRequest, report: &UndoReport) -> Result<(), TaskError> {
+    if let Some(conflict) = report.conflicts.first().filter(|_| !request.skip_changed) {
+        return Err(TaskError::conflict(format!(
+            "nothing was changed, because {}: {}",
+            conflict.subject, conflict.reason
+        )));
+    }
+    match request.plan.as_ref() == Some(&report.plan) {
+        true => Ok(()),
+        false => Err(TaskError::conflict(
+            "nothing was changed, because the plan is no longer the one that was approved; review it again",
+        )),
+    }
+}
+
+fn is_done(step: &UndoStep) -> bool {
+    step.state == UndoStepState::Done
+}
+
+fn record_failure(step: &mut UndoStep, message: &str) {
+    (step.state, step.error) = (UndoStepState::Failed, Some(message.to_owned()));
+}
+
+fn obstacle(subject: &str, reason: impl Into<String>) -> UndoObstacle {
+    UndoObstacle {
+        subject: subject.to_owned(),
+        reason: reason.into(),
+        change: None,
+    }
+}
+
+/// Says that objects stay, because the request has no `delete_new`.
+fn warn_of_new(report: &mut UndoReport, subjects: &[String]) {
+    let Some(first) = subjects.first() else { return };
+    let subject = match subjects.len() - 1 {
+        0 => first.clone(),
+        count => format!("{first} and {count} more"),
+    };
+    let warning = format!("{subject} did not exist at that time. Only --delete-new deletes what is new.");
+    report.warnings.push(warning);
+}

@@ -1,0 +1,202 @@
+//! Plans the steps for secrets. They choose among the stored versions, and read no value.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `goal` | how a secret was before, and the actions that lead there |
+//! | `observation` | how secrets are now |
+//! | `execution` | sends the actions, and verifies their result |
+
+mod execution;
+mod goal;
+mod observation;
+
+pub(super) use execution::execute;
+
+use super::{obstacle, timeline::Timeline, warn_of_new};
+use crate::{Api, TaskError};
+use conclave_proto::{
+    browse::SecretPermissions,
+    history::SecretEvent,
+    printed_name,
+    store::Location,
+    tasks::{
+        MissingPermission,
+        undo::{UndoReport, UndoStep},
+    },
+    views::MountList,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use goal::{Action, Decision, Goal};
+use serde::Serialize;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The concurrent requests of one undo, well below a node's default limit for a principal.
+const CONCURRENCY: usize = 16;
+/// In a larger plan, the permissions on one secret stand for its directory.
+const CHECKED_SECRETS_MAX: usize = 256;
+
+/// What an undo does to one secret.
+#[derive(Serialize)]
+pub(super) struct SecretStep {
+    id: String,
+    location: Location,
+    /// Its name now.
+    name: String,
+    actions: Vec<Action>,
+    #[serde(skip)]
+    goal: Goal,
+}
+
+impl SecretStep {
+    pub(super) fn describe(&self) -> UndoStep {
+        let actions: Vec<String> = self.actions.iter().map(Action::to_string).collect();
+        UndoStep {
+            subject: printed(&self.location, &self.name),
+            action: actions.join(", and "),
+            ..UndoStep::default()
+        }
+    }
+}
+
+/// The steps, by mount and name.
+pub(super) async fn plan(
+    api: &Api,
+    timelines: &[Timeline<SecretEvent>],
+    deletes_new: bool,
+    report: &mut UndoReport,
+) -> Result<Vec<SecretStep>, TaskError> {
+    let mut mounts = BTreeMap::new();
+    for timeline in timelines {
+        let latest = timeline.latest();
+        let Some(location) = &latest.event.location else {
+            let reason =
+                "it is not in a KV mount that exists; `conclave mount restore` brings a deleted mount back";
+            report.obstacles.push(obstacle(&latest.subject, reason));
+            continue;
+        };
+        let (_, secrets) = mounts
+            .entry(location.to_string())
+            .or_insert_with(|| (location, Vec::new()));
+        secrets.push((timeline, Goal::of(timeline)));
+    }
+    let (mut steps, mut new_secrets) = (Vec::new(), Vec::new());
+    for (location, mut secrets) in mounts.into_values() {
+        secrets.sort_by(|(one, _), (other, _)| one.latest().event.name.cmp(&other.latest().event.name));
+        let mut wanted = Vec::new();
+        for (timeline, goal) in &secrets {
+            wanted.extend([
+                (timeline.latest().event.name.as_str(), goal),
+                (goal.name.as_str(), goal),
+            ]);
+        }
+        let observations = observation::observe(api, location, &wanted).await?;
+        let has_versions = has_versions(api, location).await?;
+        for (timeline, mut goal) in secrets {
+            let SecretEvent { id, name, .. } = &timeline.latest().event;
+            let subject = printed(location, name);
+            let decision = goal.decide(timeline, &observations);
+            report
+                .obstacles
+                .extend(goal.omissions.iter().map(|reason| obstacle(&subject, *reason)));
+            match decision {
+                Decision::Actions(actions) if actions.is_empty() => {}
+                Decision::Actions(actions)
+                    if !deletes_new
+                        && goal.active.is_none()
+                        && actions.iter().any(Action::is_soft_deletion) =>
+                {
+                    new_secrets.push(subject)
+                }
+                Decision::Actions(actions)
+                    if !has_versions && actions.iter().any(Action::is_soft_deletion) =>
+                {
+                    let reason = "a KV v1 mount cannot soft-delete it; `conclave secret destroy` erases it";
+                    report.obstacles.push(obstacle(&subject, reason));
+                }
+                Decision::Actions(actions) => {
+                    let (id, location, name) = (id.clone(), location.clone(), name.clone());
+                    steps.push(SecretStep {
+                        id,
+                        location,
+                        name,
+                        actions,
+                        goal,
+                    });
+                }
+                Decision::Conflict => report.conflicts.push(timeline.conflict(&subject)),
+                Decision::Impossible(reason) => report.obstacles.push(obstacle(&subject, reason)),
+            }
+        }
+    }
+    warn_of_new(report, &new_secrets);
+    if steps
+        .iter()
+        .any(|step| step.actions.iter().any(Action::returns_a_value))
+    {
+        let warning =
+            "An undo changes no other system. An earlier value may no longer work, or may have leaked.";
+        report.warnings.push(warning.to_owned());
+    }
+    check_permissions(api, &steps).await?;
+    Ok(steps)
+}
+
+fn printed(location: &Location, name: &str) -> String {
+    printed_name::format(&location.to_string(), location.is_default(), name)
+}
+
+async fn has_versions(api: &Api, location: &Location) -> Result<bool, TaskError> {
+    if location.is_default() {
+        return Ok(true);
+    }
+    let list: MountList = api
+        .native_post("mounts/list", &json!({ "namespace": location.namespace }))
+        .await?;
+    let path = location.to_string();
+    Ok(!list.mounts.iter().any(|mount| {
+        let is_at_path = Location::new(Some(&mount.namespace), Some(&mount.path)).to_string() == path;
+        is_at_path && mount.kv_version == Some(1) && !mount.is_default
+    }))
+}
+
+async fn check_permissions(api: &Api, steps: &[SecretStep]) -> Result<(), TaskError> {
+    let (mut checks, mut checked) = (Vec::new(), BTreeSet::new());
+    for step in steps {
+        let required: BTreeSet<&str> = step
+            .actions
+            .iter()
+            .flat_map(Action::permissions)
+            .copied()
+            .collect();
+        let directory = step.name.rsplit_once('/').map_or("", |(directory, _)| directory);
+        if checked.insert((step.location.to_string(), directory, required.clone()))
+            || steps.len() <= CHECKED_SECRETS_MAX
+        {
+            checks.push(missing_permission(api, step, required));
+        }
+    }
+    let missing: Vec<_> = stream::iter(checks)
+        .buffered(CONCURRENCY)
+        .boxed()
+        .try_collect()
+        .await?;
+    match Vec::from_iter(missing.into_iter().flatten()) {
+        missing if missing.is_empty() => Ok(()),
+        missing => Err(TaskError::lacking(missing)),
+    }
+}
+
+async fn missing_permission(
+    api: &Api,
+    step: &SecretStep,
+    mut required: BTreeSet<&'static str>,
+) -> Result<Option<MissingPermission>, TaskError> {
+    let request = json!({ "location": step.location, "secret": step.name });
+    let granted: SecretPermissions = api.native_post("store/permissions", &request).await?;
+    required.retain(|action| granted.actions.iter().all(|granted| granted != action));
+    Ok((!required.is_empty()).then(|| MissingPermission {
+        path: printed(&step.location, &step.name),
+        capabilities: required.into_iter().map(str::to_owned).collect(),
+    }))
+}

@@ -1,0 +1,359 @@
+//! Reads the events that an undo reverses, and what happened to their objects afterwards.
+
+use super::obstacle;
+use crate::{Api, TaskError};
+use conclave_proto::{
+    history::{
+        ConfigurationEvent, ConfigurationFilter, HistoryEvent, HistoryGap, HistoryPage, HistoryQuery,
+        SecretEvent, SecretFilter,
+    },
+    messages::ErrorCode,
+    store::Location,
+    tasks::undo::{UndoObstacle, UndoReport, UndoRequest},
+};
+use conclave_types::{plaintext, time::format_time_ms};
+use http::Method;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The limits of one query, whose results a task holds in memory.
+const EVENTS_MAX: usize = 100_000;
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+
+/// The objects that an undo concerns.
+pub(super) struct Timelines {
+    pub(super) secrets: Vec<Timeline<SecretEvent>>,
+    pub(super) objects: Vec<Timeline<ConfigurationEvent>>,
+    /// The other configuration that changed in the same period.
+    pub(super) other_objects: Vec<Timeline<ConfigurationEvent>>,
+}
+
+/// The events of one object since the first that is reversed, oldest first. It is never empty.
+pub(super) struct Timeline<E>(pub(super) Vec<Entry<E>>);
+
+pub(super) struct Entry<E> {
+    pub(super) event: E,
+    pub(super) subject: String,
+    pub(super) time_ms: u64,
+    pub(super) change: Arc<ChangeName>,
+    /// Whether the undo reverses it.
+    is_selected: bool,
+}
+
+pub(super) struct ChangeName {
+    pub(super) id: String,
+    /// Its title and author in parentheses, if it has any.
+    details: String,
+}
+
+/// The result of a query, oldest first.
+#[derive(Default)]
+struct Events {
+    secrets: Vec<Entry<SecretEvent>>,
+    objects: Vec<Entry<ConfigurationEvent>>,
+    gaps: Vec<HistoryGap>,
+    is_restricted: bool,
+}
+
+impl Timelines {
+    pub(super) async fn read(
+        api: &Api,
+        request: &UndoRequest,
+        report: &mut UndoReport,
+    ) -> Result<Self, TaskError> {
+        let change = request.change.as_deref();
+        let query = HistoryQuery {
+            change: request.change.clone(),
+            since_ms: request.to_ms,
+            secrets: request.secrets.clone(),
+            configuration: request.configuration.clone(),
+            ..HistoryQuery::default()
+        };
+        let selected = Events::read(api, query, change).await?;
+        let starts = [
+            selected.secrets.first().map(|entry| entry.time_ms),
+            selected.objects.first().map(|entry| entry.time_ms),
+        ];
+        let Some(since_ms) = request.to_ms.or(starts.into_iter().flatten().min()) else {
+            let change = change.unwrap_or_default();
+            return Err(TaskError::not_found(format!(
+                "history has no change {change} of the selected objects that you may see"
+            )));
+        };
+        selected.report_omissions(since_ms, change, report)?;
+        let since = HistoryQuery {
+            since_ms: Some(since_ms),
+            ..HistoryQuery::default()
+        };
+
+        let mut secrets = Vec::new();
+        if change.is_some() {
+            for filter in secret_filters(&selected.secrets) {
+                let query = HistoryQuery {
+                    secrets: Some(filter),
+                    ..since.clone()
+                };
+                secrets.extend(Events::read(api, query, change).await?.secrets);
+            }
+        }
+        let mut objects = Vec::new();
+        if !selected.objects.is_empty() {
+            let configuration = Some(ConfigurationFilter::default());
+            objects = Events::read(
+                api,
+                HistoryQuery {
+                    configuration,
+                    ..since
+                },
+                change,
+            )
+            .await?
+            .objects;
+        }
+        let (secrets, _) = timelines(selected.secrets, secrets, |event| &event.id);
+        let (objects, other_objects) = timelines(selected.objects, objects, |event| &event.object);
+        Ok(Self {
+            secrets,
+            objects,
+            other_objects,
+        })
+    }
+}
+
+impl<E> Timeline<E> {
+    /// The oldest event to reverse.
+    pub(super) fn first(&self) -> &Entry<E> {
+        &self.0[0]
+    }
+
+    /// The newest event to reverse.
+    pub(super) fn last_selected(&self) -> &E {
+        self.selected().next_back().unwrap_or(&self.first().event)
+    }
+
+    pub(super) fn latest(&self) -> &Entry<E> {
+        &self.0[self.0.len() - 1]
+    }
+
+    pub(super) fn selected(&self) -> impl DoubleEndedIterator<Item = &E> {
+        self.0
+            .iter()
+            .filter(|entry| entry.is_selected)
+            .map(|entry| &entry.event)
+    }
+
+    /// The events of other changes.
+    pub(super) fn others(&self) -> impl DoubleEndedIterator<Item = &E> {
+        self.0
+            .iter()
+            .filter(|entry| !entry.is_selected)
+            .map(|entry| &entry.event)
+    }
+
+    /// The events of other changes that happened between two to reverse.
+    pub(super) fn interleaved(&self) -> impl Iterator<Item = &E> {
+        let entries = self.0.iter().rev().skip_while(|entry| !entry.is_selected);
+        entries
+            .filter(|entry| !entry.is_selected)
+            .map(|entry| &entry.event)
+    }
+
+    /// Names the last of the other changes.
+    pub(super) fn conflict(&self, subject: &str) -> UndoObstacle {
+        let Some(entry) = self.0.iter().rfind(|entry| !entry.is_selected) else {
+            return obstacle(subject, "it is no longer as these changes left it");
+        };
+        let (ChangeName { id, details }, time) = (&*entry.change, format_time_ms(entry.time_ms));
+        UndoObstacle {
+            change: Some(id.clone()),
+            ..obstacle(
+                subject,
+                format!("it was changed again at {time}, by change {id}{details}"),
+            )
+        }
+    }
+}
+
+/// The newest event of an object at or after this time.
+pub(super) async fn latest_event(
+    api: &Api,
+    object: &str,
+    since_ms: u64,
+) -> Result<Option<ConfigurationEvent>, TaskError> {
+    let query = HistoryQuery {
+        since_ms: Some(since_ms),
+        configuration: Some(ConfigurationFilter {
+            object: Some(object.to_owned()),
+            ..ConfigurationFilter::default()
+        }),
+        ..HistoryQuery::default()
+    };
+    Ok(Events::read(api, query, None)
+        .await?
+        .objects
+        .pop()
+        .map(|entry| entry.event))
+}
+
+impl Events {
+    /// Without `selected_change`, all events are selected.
+    async fn read(
+        api: &Api,
+        mut query: HistoryQuery,
+        selected_change: Option<&str>,
+    ) -> Result<Self, TaskError> {
+        query.limit = Some(HistoryQuery::LIMIT_MAX);
+        let (mut events, mut bytes) = (Self::default(), 0);
+        loop {
+            let reply = api
+                .native(Method::POST, "history/list", plaintext::json(&query))
+                .await?;
+            let page: HistoryPage = reply.parse()?;
+            for change in page.changes {
+                let author = change.author.map(|author| format!("by {}", author.name));
+                let details = Vec::from_iter(change.title.into_iter().chain(author)).join(" ");
+                let name = Arc::new(ChangeName {
+                    id: change.id,
+                    details: if details.is_empty() {
+                        details
+                    } else {
+                        format!(" ({details})")
+                    },
+                });
+                let is_selected = selected_change.is_none_or(|id| id.eq_ignore_ascii_case(&name.id));
+                for HistoryEvent {
+                    time_ms,
+                    subject,
+                    secret,
+                    configuration,
+                    ..
+                } in change.events
+                {
+                    let change = name.clone();
+                    match (secret, configuration) {
+                        (Some(event), _) => events.secrets.push(Entry {
+                            event,
+                            subject,
+                            time_ms,
+                            change,
+                            is_selected,
+                        }),
+                        (None, Some(event)) => events.objects.push(Entry {
+                            event,
+                            subject,
+                            time_ms,
+                            change,
+                            is_selected,
+                        }),
+                        (None, None) => {}
+                    }
+                }
+            }
+            bytes += reply.body().len();
+            if events.secrets.len() + events.objects.len() > EVENTS_MAX || bytes > RESPONSE_BYTES_MAX {
+                let message = "nothing was changed, because too much has happened since; select fewer objects, as with --prefix";
+                return Err(TaskError::new(ErrorCode::TooLarge, message));
+            }
+            (events.gaps, events.is_restricted, query.after) = (page.gaps, page.is_restricted, page.next);
+            if query.after.is_none() {
+                sort(&mut events.secrets);
+                sort(&mut events.objects);
+                return Ok(events);
+            }
+        }
+    }
+
+    /// Fails if a gap hides how things were at the time to return to. A change can be undone as far as it is known.
+    fn report_omissions(
+        &self,
+        since_ms: u64,
+        change: Option<&str>,
+        report: &mut UndoReport,
+    ) -> Result<(), TaskError> {
+        if self.is_restricted {
+            let warning = "You lack `audit`, so the plan has only the objects that you may read now.";
+            report.warnings.push(warning.to_owned());
+        }
+        for gap in self.gaps.iter().filter(|gap| gap.until_ms > since_ms) {
+            // A restore discards the changes together with their history.
+            let is_harmless =
+                gap.cause == "restore" && gap.from_ms.is_some_and(|from_ms| from_ms >= since_ms);
+            match change {
+                _ if is_harmless => report.warnings.push(gap.message.clone()),
+                Some(change) => report.obstacles.push(obstacle(
+                    &format!("change {change}"),
+                    format!("history may lack a part of it. {}", gap.message),
+                )),
+                None => {
+                    return Err(TaskError::conflict(format!(
+                        "nothing was changed, because history does not know everything since that time. {}",
+                        gap.message
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Pages are grouped by change, and changes can overlap.
+fn sort<E>(newest_first: &mut [Entry<E>]) {
+    newest_first.reverse();
+    newest_first.sort_by_key(|entry| entry.time_ms);
+}
+
+/// For each mount, the narrowest filter that matches these events.
+fn secret_filters(entries: &[Entry<SecretEvent>]) -> Vec<SecretFilter> {
+    let mut mounts = BTreeMap::new();
+    for Entry { event, .. } in entries {
+        let Some(location) = &event.location else { continue };
+        let (_, names) = mounts
+            .entry(location.to_string())
+            .or_insert_with(|| (location, BTreeSet::new()));
+        names.extend(
+            event
+                .previous_name
+                .as_deref()
+                .into_iter()
+                .chain([event.name.as_str()]),
+        );
+    }
+    let filter = |(location, names): (&Location, BTreeSet<&str>)| SecretFilter {
+        location: location.clone(),
+        name: None,
+        prefix: common_prefix(names.first().unwrap_or(&""), names.last().unwrap_or(&"")),
+    };
+    mounts.into_values().map(filter).collect()
+}
+
+pub(super) fn common_prefix(first: &str, last: &str) -> String {
+    let pairs = first.chars().zip(last.chars());
+    pairs
+        .map_while(|(first, last)| (first == last).then_some(first))
+        .collect()
+}
+
+/// The timelines of the objects in `selected`, and those of the other objects in `all`.
+fn timelines<E>(
+    selected: Vec<Entry<E>>,
+    all: Vec<Entry<E>>,
+    id: fn(&E) -> &String,
+) -> (Vec<Timeline<E>>, Vec<Timeline<E>>) {
+    let by_object = |entries: Vec<Entry<E>>| {
+        let mut objects: BTreeMap<String, Vec<Entry<E>>> = BTreeMap::new();
+        for entry in entries {
+            objects.entry(id(&entry.event).clone()).or_default().push(entry);
+        }
+        objects
+    };
+    let mut all = by_object(all);
+    let complete = |(id, selected): (String, Vec<Entry<E>>)| {
+        let entries = all.remove(&id).into_iter().flatten();
+        let entries: Vec<Entry<E>> = entries.skip_while(|entry| !entry.is_selected).collect();
+        Timeline(if entries.is_empty() { selected } else { entries })
+    };
+    let timelines = by_object(selected).into_iter().map(complete).collect();
+    (timelines, all.into_values().map(Timeline).collect())
+}

@@ -1,0 +1,76 @@
+//! The history of one object, for the `history` subcommand of its noun.
+
+use crate::{
+    pages::{Changes, Extent},
+    text,
+};
+use clap::Args;
+use conclave_cli_connection::{
+    connection::Connection,
+    location::{Intent, LocationArgs, SecretTarget},
+    vault::NamespaceArgs,
+};
+use conclave_cli_io::{CliError, output::Format};
+use conclave_proto::history::{ConfigurationFilter, HistoryQuery, SecretFilter};
+
+// No doc comment: clap would make it the description of a command.
+#[derive(Args, Debug)]
+pub struct ObjectHistory {
+    /// Its name, also if it was deleted
+    pub name: String,
+    #[command(flatten)]
+    extent: Extent,
+    #[command(flatten)]
+    pub scope: NamespaceArgs,
+}
+
+// No doc comment: clap would make it the description of a command.
+#[derive(Args, Debug)]
+pub struct SecretHistory {
+    /// The secret's name, or MOUNT//NAME
+    name: String,
+    #[command(flatten)]
+    extent: Extent,
+    #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl ObjectHistory {
+    /// Prints the changes of the object of this kind.
+    pub async fn run(self, kind: &str, format: Format) -> Result<(), CliError> {
+        self.print(&[(kind, &self.name)], format).await
+    }
+
+    /// Prints the changes of the objects that the name stands for, each given by its kind and name.
+    pub async fn print(&self, objects: &[(&str, &str)], format: Format) -> Result<(), CliError> {
+        let namespace = self.scope.namespace()?.unwrap_or_default();
+        let queries = objects.iter().map(|&(kind, name)| HistoryQuery {
+            configuration: Some(ConfigurationFilter {
+                namespace: Some(namespace.clone()),
+                kind: Some(kind.to_owned()),
+                name: Some(name.to_owned()),
+                ..ConfigurationFilter::default()
+            }),
+            ..self.extent.query()
+        });
+        let changes = Changes::read(&self.scope.connection.client()?, queries, self.extent.limit).await?;
+        changes.print(format, text::details)
+    }
+}
+
+impl SecretHistory {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let target =
+            SecretTarget::resolve(&self.name, &self.location, &self.connection, Intent::Read, format).await?;
+        let mut query = self.extent.query();
+        query.secrets = Some(SecretFilter {
+            location: target.location.clone(),
+            name: Some(target.name.to_owned()),
+            prefix: String::new(),
+        });
+        let changes = Changes::read(&target.client, [query], self.extent.limit).await?;
+        changes.print(format, text::details)
+    }
+}
