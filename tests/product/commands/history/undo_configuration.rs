@@ -1,0 +1,110 @@
+//! What an undo restores of configuration, and what it refuses.
+
+use super::{Cli, last_id, put, start, start_of_last_change, write_policy};
+use serde_json::json;
+
+fn undo_last(cli: &Cli<'_>) -> String {
+    format!("undo {} --yes", last_id(cli))
+}
+
+#[tokio::test]
+async fn a_policy_returns_with_its_access_shown() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    put(&admin, "web/db", "one");
+    admin.succeed("auth create userpass");
+    write_policy(&admin, "web", "web");
+    let ada = admin.add_user("ada", "token_policies=web");
+    write_policy(&admin, "web", "payroll");
+    let undo = undo_last(&admin);
+    write_policy(&admin, "web", "other");
+    admin.expect(&undo, 5, &[&last_id(&admin)]);
+    admin.succeed(&undo_last(&admin));
+
+    let auditor = admin.with_rules("auditor", &[("sys/policies/acl/web", "read")]);
+    auditor.expect(&undo, 4, &["update on sys/policies/acl/web"]);
+    admin.expect(&undo, 0, &["+ path \"secret/data/web/*\"", "would gain", "ada"]);
+    assert_eq!(ada.succeed("get web/db"), "one");
+    admin.succeed("policy delete web --yes");
+    admin.expect(&undo_last(&admin), 0, &["create it again"]);
+    assert_eq!(ada.succeed("get web/db"), "one");
+}
+
+#[tokio::test]
+async fn members_return_unless_they_were_offboarded() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create userpass");
+    let entity_id = |name: &str| {
+        admin.add_user(name, "").json("api read auth/token/lookup-self")["data"]["entity_id"].take()
+    };
+    let [ada, _, _] = ["ada", "bob", "eve"].map(entity_id);
+    let members = || admin.json("api read identity/group/name/ops")["data"]["member_entity_ids"].take();
+    admin.succeed("group create ops --policy web --member user:ada --member user:bob");
+    admin.succeed("group update ops --remove-member user:ada --remove-member user:bob --add-member user:eve");
+    let undo = undo_last(&admin);
+    admin.succeed("user offboard bob --yes");
+    admin.expect(&undo_last(&admin), 1, &["disabled or offboarded person"]);
+    admin.expect(&undo, 1, &["Changed 1 object", "does not become a member again"]);
+    assert_eq!(members(), json!([ada]));
+
+    admin.succeed("group delete ops --yes");
+    let undo = undo_last(&admin);
+    admin.expect(&undo, 0, &["new ID"]);
+    assert_eq!(members(), json!([ada]));
+    admin.expect(&undo, 0, &["nothing to undo"]);
+}
+
+#[tokio::test]
+async fn credentials_and_mounts_are_not_revived() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create userpass");
+    admin.expect(&undo_last(&admin), 1, &["no mount"]);
+    admin.add_user("ada", "token_policies=web");
+    admin.succeed_with(
+        "api write auth/userpass/users/ada password=- token_policies=other",
+        "another password",
+    );
+    admin.expect(&undo_last(&admin), 1, &["never restores its password"]);
+    assert_eq!(
+        admin.json("api read auth/userpass/users/ada")["data"]["token_policies"],
+        json!(["web"])
+    );
+    admin.succeed("api delete auth/userpass/users/ada --yes");
+    admin.expect(&undo_last(&admin), 1, &["revives no deleted"]);
+    admin.expect("api read auth/userpass/users/ada", 3, &[]);
+
+    admin.succeed("app create shop --approle --read app/");
+    admin.succeed("app delete shop --yes");
+    admin.expect(
+        &undo_last(&admin),
+        1,
+        &["revives no deleted", "`conclave app` manages it"],
+    );
+    admin.expect("policy show app-shop", 3, &[]);
+}
+
+#[tokio::test]
+async fn a_task_is_undone_whole_or_not_at_all() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create userpass");
+    admin.add_user("ada", "");
+    admin.add_user("bob", "");
+    admin.succeed("team create web --read web/ --user ada");
+    let team = admin.json("team show web");
+    admin.succeed("team update web --write payroll/ --user bob");
+    let (undo, time) = (undo_last(&admin), start_of_last_change(&admin));
+    admin.expect(
+        &format!("undo --to {time} --kind policy --yes"),
+        1,
+        &["`conclave team` manages it"],
+    );
+    admin.expect(&undo, 0, &["Changed 2 objects"]);
+    assert_eq!(admin.json("team show web"), team);
+
+    admin.succeed("team delete web --yes");
+    admin.expect(&undo_last(&admin), 0, &["would gain"]);
+    assert_eq!(admin.json("team show web"), team);
+}

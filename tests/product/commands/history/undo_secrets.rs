@@ -1,0 +1,162 @@
+//! What an undo restores of secrets, and what it refuses.
+
+use super::{Cli, last_change, last_id, put, start, start_of_last_change};
+use conclave_client::KeyedClient;
+use serde_json::{Value, json};
+
+/// More than the task describes one by one.
+const MANY: usize = 40;
+
+fn import(cli: &Cli<'_>, count: usize, value: &str) -> String {
+    let lines: Vec<String> = (0..count).map(|number| format!("K{number}={value}\n")).collect();
+    cli.save("app.env", lines.concat());
+    cli.succeed("import env app.env --prefix app/");
+    last_id(cli)
+}
+
+#[tokio::test]
+async fn an_import_is_undone_and_the_undo_too() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    put(&admin, "app/K0", "old");
+    let id = import(&admin, MANY, "new");
+    let plan = ["app/K0: activate version 1", "app/K1: soft-delete version 1"];
+    admin.expect(&format!("undo {id}"), 2, &[plan[0], plan[1], "--yes"]);
+    admin.expect(&format!("undo {id} --dry-run"), 0, &plan);
+    assert_eq!(admin.succeed("get app/K0"), "new");
+
+    admin.expect(&format!("undo {id} --yes"), 0, &["Changed 40 objects"]);
+    assert_eq!(admin.succeed("get app/K0"), "old");
+    admin.expect("get app/K39", 3, &[]);
+    let undo = last_change(&admin);
+    assert_eq!(
+        (&undo["title"], &undo["event_count"]),
+        (&json!(format!("undo {id}")), &json!(MANY))
+    );
+    admin.expect(&format!("undo {id} --yes"), 0, &["nothing to undo"]);
+
+    admin.succeed(&format!("undo {} --yes", last_id(&admin)));
+    assert_eq!(
+        [admin.succeed("get app/K0"), admin.succeed("get app/K39")],
+        ["new", "new"]
+    );
+
+    // A secret that was soft-deleted before an import is so again afterwards.
+    admin.succeed(&format!("undo {id} --yes"));
+    admin.succeed(&format!("undo {} --yes", import(&admin, MANY, "newer")));
+    assert_eq!(admin.succeed("get app/K0"), "old");
+    admin.expect("get app/K39", 3, &[]);
+}
+
+#[tokio::test]
+async fn a_later_change_stops_an_undo() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    import(&admin, 3, "old");
+    let id = import(&admin, 3, "new");
+    put(&admin, "app/K0", "later");
+    let later_id = last_id(&admin);
+    admin.succeed("secret soft-delete app/K1");
+    admin.expect(
+        &format!("undo {id} --yes"),
+        5,
+        &[&later_id, &last_id(&admin), "--skip-changed"],
+    );
+    assert_eq!(admin.succeed("get app/K2"), "new");
+
+    admin.succeed(&format!("undo {id} --yes --skip-changed"));
+    assert_eq!(
+        [admin.succeed("get app/K0"), admin.succeed("get app/K2")],
+        ["later", "old"]
+    );
+    admin.expect("get app/K1", 3, &[]);
+    admin.succeed(&format!("undo {later_id} --yes"));
+    admin.succeed(&format!("undo {id} --yes --skip-changed"));
+    assert_eq!(admin.succeed("get app/K0"), "old");
+}
+
+#[tokio::test]
+async fn a_directory_returns_to_a_time_as_far_as_it_can() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    for name in [
+        "app/changed",
+        "app/hidden",
+        "app/moved",
+        "app/staged",
+        "app/destroyed",
+        "other/a",
+    ] {
+        put(&admin, name, "old");
+    }
+    put(&admin, "app/changed", "new");
+    let undo = format!("undo --to {} --prefix app/ --yes", start_of_last_change(&admin));
+    for name in ["app/changed", "app/new", "other/a"] {
+        put(&admin, name, "newer");
+    }
+    admin.succeed_with("put app/staged", "new");
+    admin.succeed("secret soft-delete app/hidden");
+    admin.succeed("move app/moved elsewhere --yes");
+    admin.succeed("secret destroy app/destroyed --yes");
+
+    admin.expect(
+        &undo,
+        1,
+        &[
+            "app/destroyed",
+            "backup recover",
+            "--delete-new",
+            "Changed 4 objects",
+        ],
+    );
+    for name in ["app/changed", "app/hidden", "app/moved", "app/staged"] {
+        assert_eq!(admin.succeed(&format!("get {name}")), "old", "{name}");
+    }
+    admin.expect("get app/staged --version 2", 3, &[]);
+    assert_eq!(
+        [admin.succeed("get app/new"), admin.succeed("get other/a")],
+        ["newer", "newer"]
+    );
+    admin.expect(&format!("{undo} --delete-new"), 1, &["Changed 1 object."]);
+    admin.expect("get app/new", 3, &[]);
+    admin.expect("undo --to 1h", 2, &["--prefix"]);
+}
+
+#[tokio::test]
+async fn an_undo_needs_the_permissions_for_all_its_steps() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    put(&admin, "app/K0", "old");
+    let id = import(&admin, 2, "new");
+    let rules = [
+        ("secret/metadata/app/*", "read"),
+        ("secret/data/app/*", "read update"),
+    ];
+    let editor = admin.with_rules("editor", &rules);
+    editor.expect(&format!("undo {id} --yes"), 4, &["nothing was changed", "app/K1"]);
+    assert_eq!(admin.succeed("get app/K0"), "new");
+}
+
+#[tokio::test]
+async fn a_certificate_executes_only_the_plan_that_it_approved() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let writer = KeyedClient::of_cluster(&cluster.client_as(Some(&cluster.identity("cn:writer"))));
+    put(&admin, "app/db", "one");
+    put(&admin, "app/db", "two");
+    let to_ms = last_change(&admin)["time_ms"].take();
+    let send = async |plan: &Value| {
+        let request =
+            json!({"to_ms": to_ms, "secrets": {"prefix": "app/"}, "dry_run": plan.is_null(), "plan": plan});
+        let response = writer.post_once("/conclave/v1/tasks/undo", &request).await;
+        response.expect("a response").read::<Value>().expect("JSON")
+    };
+    let approved = send(&Value::Null).await;
+    put(&admin, "app/db", "three");
+    assert_eq!(send(&approved["plan"]).await["error"]["code"], "conflict");
+    assert_eq!(admin.succeed("get app/db"), "three");
+
+    let approved = send(&Value::Null).await;
+    assert_eq!(send(&approved["plan"]).await["is_complete"], true);
+    assert_eq!(admin.succeed("get app/db"), "one");
+}
