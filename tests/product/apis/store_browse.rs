@@ -147,6 +147,12 @@ async fn an_env_file_is_parsed_without_quoting_values_in_errors() {
         message.contains("line 2") && !message.contains("hunter2"),
         "{message}"
     );
+    for (format, text) in [("yaml", "\nA: 1e3"), ("json", "{\n\"A\": 1e3}")] {
+        let request = json!({"file": STANDARD.encode(text), "format": format});
+        let parsed = call(&http, Some(&root), "env/parse", request).await;
+        let variable = json!({"name": "A", "value": STANDARD.encode("1e3"), "line": 2, "warning": null});
+        assert_eq!(parsed.expect(200).json(), json!({"variables": [variable]}));
+    }
     let unknown = root.with("hvs.unknown");
     call(&http, Some(&unknown), "env/parse", file("A=1"))
         .await

@@ -221,6 +221,7 @@ async fn try_native(cluster: &TestCluster, root: &Vault, secret: &KeySecret) {
             ("store/undelete", json!({"secret": name})),
             ("store/destroy-version", json!({"secret": name, "version": 1})),
             ("store/delete", json!({"secret": name})),
+            ("store/move", json!({"secret": name, "to": "moved"})),
             (
                 "store/metadata",
                 json!({"secret": name, "edit": {"max_versions": 1}}),
