@@ -4,9 +4,9 @@ import { Download, Eye, EyeOff, FileUp, Plus } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 import { getPermissions, parseEnvFile, type SecretAction } from "../../api/secrets";
-import { Button, Card, Checkbox, type Column, ErrorBanner, Menu, Spinner } from "../../components";
+import { Banner, Button, Card, Checkbox, type Column, Menu, SafeText, Spinner } from "../../components";
 import { mapConcurrently } from "../../lib/concurrency";
-import { formatNumber, plural } from "../../lib/format";
+import { formatNumber, plural, sentence } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
 import { visibleText } from "../../lib/invisible";
 import { historyItem, secretsHistoryHref } from "../history/links";
@@ -24,7 +24,7 @@ import { EditValueDialog, ValueDialog } from "./ValueDialogs";
 import "./directory.css";
 
 type OpenDialog =
-  | { kind: "view"; name: string }
+  | { kind: "view"; name: string; isRevealed: boolean }
   | { kind: "edit"; id: number }
   | { kind: "move" | "download"; targets: Target[] }
   | { kind: "review" };
@@ -48,22 +48,24 @@ export function DirectoryEditor({ draft, empty }: { draft: DirectoryDraft; empty
   }
   const context: RowContext = {
     draft,
-    onView: (name) => setDialog({ kind: "view", name }),
+    onView: (name, isRevealed) => setDialog({ kind: "view", name, isRevealed }),
     onEdit: (id) => setDialog({ kind: "edit", id }),
     onAction,
   };
   const problems = nameProblems(changes, directory.name);
   const viewed = dialog?.kind === "view" && draft.values.get(dialog.name);
   const edited = dialog?.kind === "edit" && draft.edits.filter(isValueEdit).find(({ id }) => id === dialog.id);
-  const dismiss = (
-    <Button size="small" onClick={() => draft.setOmissions([])}>
+  function dismiss() {
+    task.clearError();
+    draft.setOmissions([]);
+  }
+  const dismissButton = (
+    <Button size="small" onClick={dismiss}>
       Dismiss
     </Button>
   );
   return (
     <div class="stack directory-editor">
-      <ErrorBanner error={task.error} />
-      <Omissions omissions={draft.omissions} action={dismiss} />
       <Rows
         key={saveCount}
         context={context}
@@ -73,18 +75,33 @@ export function DirectoryEditor({ draft, empty }: { draft: DirectoryDraft; empty
         onTask={task.run}
         onDownload={(targets) => setDialog({ kind: "download", targets })}
       />
-      {changes.length > 0 && (
-        <section class="save-bar row wrap" aria-label="Unsaved changes">
-          <span class="grow medium nowrap" role="status">
-            {plural(changes.length, "unsaved change")}
-          </span>
-          <Button onClick={() => draft.discardAll()}>Discard</Button>
-          <Button variant="primary" disabled={task.isRunning} onClick={() => setDialog({ kind: "review" })}>
-            Review
-          </Button>
-        </section>
+      <div class="stack tight directory-status">
+        {task.error && (
+          <Banner tone="danger" action={dismissButton}>
+            <SafeText text={sentence(task.error.message)} multiline />
+          </Banner>
+        )}
+        <Omissions omissions={draft.omissions} action={dismissButton} />
+        {changes.length > 0 && (
+          <section class="save-bar row wrap" aria-label="Unsaved changes">
+            <span class="grow medium nowrap" role="status">
+              {plural(changes.length, "unsaved change")}
+            </span>
+            <Button onClick={() => draft.discardAll()}>Discard</Button>
+            <Button variant="primary" disabled={task.isRunning} onClick={() => setDialog({ kind: "review" })}>
+              Review
+            </Button>
+          </section>
+        )}
+      </div>
+      {viewed && (
+        <ValueDialog
+          secret={refIn(directory.mount, dialog.name)}
+          bytes={viewed.bytes}
+          isRevealed={dialog.isRevealed}
+          onClose={close}
+        />
       )}
-      {viewed && <ValueDialog secret={refIn(directory.mount, dialog.name)} bytes={viewed.bytes} onClose={close} />}
       {edited && (
         <EditValueDialog
           secret={refIn(directory.mount, edited.name)}
@@ -173,7 +190,7 @@ function Rows({ context, problems, empty, isBusy, onTask, onDownload }: RowsProp
     });
   }
 
-  const columns: Column<TreeRow>[] = [
+  const columns: (Column<TreeRow> | false)[] = [
     {
       header: "Select",
       width: "40px",
@@ -199,7 +216,12 @@ function Rows({ context, problems, empty, isBusy, onTask, onDownload }: RowsProp
       },
     },
     { header: "Name", cell: (row) => <TreeName tree={tree} row={row} /> },
-    { header: "Description", width: "20%", from: 900, cell: (row) => <Description row={row} /> },
+    listed.some(({ description, tags }) => description || tags.length > 0) && {
+      header: "Description",
+      width: "20%",
+      from: 900,
+      cell: (row) => <Description row={row} />,
+    },
     {
       header: "Version",
       width: "136px",

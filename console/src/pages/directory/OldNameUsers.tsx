@@ -1,5 +1,6 @@
 // Who reads or polls the secrets that are about to be moved.
 
+import { printedPath } from "../../api/names";
 import { type Report, runReport } from "../../api/reports";
 import type { SecretRef } from "../../api/secrets";
 import { useSession } from "../../api/session";
@@ -62,7 +63,7 @@ export function OldNameUsers({ users: { data, error, isLoading } }: { users: Ret
           They get an error until they use the new ones, which their policies must allow.
           <ul aria-label="Consumers">
             {[...consumers].slice(0, SHOWN_MAX).map(([consumer, rows]) => {
-              const paths = [...new Set(rows.map(({ path }) => path))];
+              const paths = [...new Set(rows.map(({ path }) => printedPath(path)))];
               const day = describeDay(rows[0]?.last_used_day_ms ?? 0)?.toLowerCase();
               const secrets = paths.length > 3 ? plural(paths.length, "secret") : paths.join(", ");
               return (

@@ -1,14 +1,15 @@
 // Reviews a directory's edits, saves them as one change, and reports what happened to each.
 
 import { X } from "lucide";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { newChangeLabel } from "../../api/history";
 import { hasVersions } from "../../api/mounts";
 import { printedSecret } from "../../api/names";
 import { Badge, Banner, Button, Checkbox, Dialog, Field, Input, SafeText, toast } from "../../components";
-import { plural, sentence } from "../../lib/format";
+import { formatNumber, plural, sentence } from "../../lib/format";
 import { useAction } from "../../lib/hooks";
 import { visibleText } from "../../lib/invisible";
+import { useObservable } from "../../lib/observable";
 import { ValueDiff } from "../secrets/DiffView";
 import { draftBytes, draftOf, lostFieldsProblem, rebaseDraft } from "../secrets/draft";
 import { refIn } from "../secrets/paths";
@@ -58,6 +59,9 @@ export function ReviewDialog({ draft, problems, onSaved, onClose }: ReviewProps)
   const count = (kind: Edit["kind"]) => changes.filter((edit) => edit.kind === kind).length;
   const failures = changes.flatMap(({ failure }) => failure ?? []);
   const unknownCount = failures.filter(({ kind }) => kind === "unknown").length;
+  const counts = [`${saved.length} saved`, `${failures.length - unknownCount} not saved`];
+  if (unknownCount > 0) counts.push(`${unknownCount} unknown`);
+  const outcome = `${counts.join(", ")}. The edits that remain are kept.`;
   const losesFields = changes.some(fieldsProblem);
 
   const saving = useAction(async () => {
@@ -70,48 +74,9 @@ export function ReviewDialog({ draft, problems, onSaved, onClose }: ReviewProps)
     toast(`${plural(all.length - unchangedCount, "change")} saved.${unchanged}`);
     onClose();
   });
-  const close = () => saving.isRunning || onClose();
-  const canSave =
-    changes.length > 0 &&
-    problems.size === 0 &&
-    !users.isLoading &&
-    (count("destroy") === 0 || typed === "destroy") &&
-    (!losesFields || acceptsNoFields);
-  return (
-    <Dialog
-      title="Review the changes"
-      description={<SafeText text={printedSecret(refIn(mount, directory.name)) || mount.path} />}
-      size="large"
-      onClose={close}
-      onSubmit={() => canSave && saving.run()}
-      footer={
-        <>
-          <Button onClick={close}>Back</Button>
-          <Button
-            type="submit"
-            variant={count("destroy") ? "danger" : "primary"}
-            disabled={!canSave && !saving.isRunning}
-            isBusy={saving.isRunning}
-          >
-            Save {plural(changes.length, "change")}
-          </Button>
-        </>
-      }
-    >
-      {failures.length > 0 && !saving.isRunning && (
-        <Banner
-          tone="danger"
-          title={`${saved.length} saved, ${failures.length - unknownCount} not saved${unknownCount ? `, ${unknownCount} unknown` : ""}`}
-        >
-          Your other edits are kept. Save again, or discard them.
-        </Banner>
-      )}
-      <Omissions omissions={draft.omissions} />
-      {count("move") > 0 && <OldNameUsers users={users} />}
-      {count("change") > 0 && !hasVersions(mount) && (
-        <Banner tone="warning">A KV v1 mount keeps no versions. Saving destroys the current values.</Banner>
-      )}
-      {changes.length + saved.length === 0 && <p class="muted">There is nothing left to change.</p>}
+  // The list can be long, and typing the confirmation does not change it.
+  const list = useMemo(
+    () => (
       <ul class="review-list" aria-label="Changes to save">
         {changes.map((edit) => (
           <PlannedEdit
@@ -131,19 +96,65 @@ export function ReviewDialog({ draft, problems, onSaved, onClose }: ReviewProps)
           </li>
         ))}
       </ul>
-      {losesFields && (
-        <Checkbox checked={acceptsNoFields} onValue={setAcceptsNoFields}>
-          Store the values that are not valid JSON objects as they are, without fields
-        </Checkbox>
+    ),
+    [saving.isRunning || draft.edits, saved],
+  );
+  const close = () => saving.isRunning || onClose();
+  const canSave =
+    changes.length > 0 &&
+    problems.size === 0 &&
+    !users.isLoading &&
+    (count("destroy") === 0 || typed === "destroy") &&
+    (!losesFields || acceptsNoFields);
+  return (
+    <Dialog
+      title="Review the changes"
+      description={<SafeText text={printedSecret(refIn(mount, directory.name)) || mount.path} />}
+      size="large"
+      onClose={close}
+      onSubmit={() => canSave && saving.run()}
+      error={failures.length > 0 && !saving.isRunning ? new Error(outcome) : undefined}
+      footer={
+        <>
+          {losesFields && (
+            <div class="review-consent">
+              <Checkbox checked={acceptsNoFields} onValue={setAcceptsNoFields}>
+                Store the values that are not valid JSON objects as they are, without fields
+              </Checkbox>
+            </div>
+          )}
+          {count("destroy") > 0 && (
+            <div class="review-consent">
+              <Field label={`Type destroy to remove ${plural(count("destroy"), "secret")} permanently`}>
+                <Input value={typed} onValue={setTyped} mono />
+              </Field>
+            </div>
+          )}
+          <Button onClick={close}>Back</Button>
+          <Button
+            type="submit"
+            variant={count("destroy") ? "danger" : "primary"}
+            disabled={!canSave && !saving.isRunning}
+            isBusy={saving.isRunning}
+          >
+            {saving.isRunning ? <Progress draft={draft} /> : `Save ${plural(changes.length, "change")}`}
+          </Button>
+        </>
+      }
+    >
+      <Omissions omissions={draft.omissions} />
+      {count("move") > 0 && <OldNameUsers users={users} />}
+      {count("change") > 0 && !hasVersions(mount) && (
+        <Banner tone="warning">A KV v1 mount keeps no versions. Saving destroys the current values.</Banner>
       )}
-      {count("destroy") > 0 && (
-        <Field label={`Type destroy to remove ${plural(count("destroy"), "secret")} permanently`}>
-          <Input value={typed} onValue={setTyped} mono />
-        </Field>
-      )}
+      {changes.length + saved.length === 0 && <p class="muted">There is nothing left to change.</p>}
+      {list}
     </Dialog>
   );
 }
+
+const Progress = ({ draft }: { draft: DirectoryDraft }) =>
+  `Saving, ${formatNumber(useObservable(draft.unsentCount))} left`;
 
 const fieldsProblem = (edit: Edit) => isValueEdit(edit) && lostFieldsProblem(edit.base?.bytes, edit.bytes ?? EMPTY);
 

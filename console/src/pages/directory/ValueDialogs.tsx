@@ -13,10 +13,18 @@ import { secretCommand } from "../secrets/paths";
 import { ValueActions, ValueContents } from "../secrets/ValueContents";
 import type { ValueEdit } from "./edits";
 
-export function ValueDialog({ secret, bytes, onClose }: { secret: SecretRef; bytes: Bytes; onClose: () => void }) {
+interface ValueDialogProps {
+  secret: SecretRef;
+  bytes: Bytes;
+  /** Whether a value without fields starts revealed. */
+  isRevealed: boolean;
+  onClose: () => void;
+}
+
+export function ValueDialog({ secret, bytes, isRevealed, onClose }: ValueDialogProps) {
   const text = useMemo(() => decodeText(bytes), [bytes]);
   const fields = useMemo(() => parseFields(text ?? "") ?? [], [text]);
-  const reveals = useReveals<string | undefined>(fields.length > 0 ? [] : [undefined]);
+  const reveals = useReveals<string | undefined>(isRevealed && fields.length === 0 ? [undefined] : []);
   const contents = { secret: { ref: secret }, bytes, text, fields, reveals };
   return (
     <Dialog

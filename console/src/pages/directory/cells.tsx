@@ -1,7 +1,7 @@
 // The value and the actions of a row, and the rows of new secrets.
 
 import { ArrowRight, Copy, Dices, Flame, FolderInput, Maximize2, Pencil, Trash2, Undo2, X } from "lucide";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { hasStatus } from "../../api/errors";
 import { hasVersions } from "../../api/mounts";
 import type { SecretAction } from "../../api/secrets";
@@ -34,7 +34,7 @@ export type BulkAction = "move" | "delete" | "destroy";
 export interface RowContext {
   draft: DirectoryDraft;
   /** Shows a value that was read in a dialog. */
-  onView: (name: string) => void;
+  onView: (name: string, isRevealed: boolean) => void;
   /** Opens an edit in the dialog. */
   onEdit: (id: number) => void;
   onAction: (action: BulkAction, targets: Target[]) => void;
@@ -81,11 +81,11 @@ export function SecretCell({ name, allowed, isEmpty, ...context }: SecretCellPro
     if (isRevealed) return draft.update(() => draft.revealed.delete(name));
     const read = await draft.read(await openSecret(mount, name));
     if (read && fitsInRow(read.bytes)) draft.update(() => draft.revealed.add(name));
-    else if (read) onView(name);
+    else if (read) onView(name, true);
   }
   async function copy() {
     const read = await draft.read(await openSecret(mount, name));
-    if (read) await copyOrShow(Promise.resolve(read), () => onView(name));
+    if (read) await copyOrShow(Promise.resolve(read), () => onView(name, false));
   }
   async function startEditing() {
     const secret = await openSecret(mount, name);
@@ -141,7 +141,7 @@ export function SecretCell({ name, allowed, isEmpty, ...context }: SecretCellPro
         {!value && !isEmpty && <Mask />}
         {!value && isEmpty && <span class="muted truncate">No value</span>}
         {value && (
-          <button type="button" class="truncate" title="Show the whole value" onClick={() => onView(name)}>
+          <button type="button" class="truncate" title="Show the whole value" onClick={() => onView(name, isRevealed)}>
             {fitsInRow(value.bytes) ? (
               <code>
                 <MaskedText text={decodeText(value.bytes) ?? ""} isRevealed={isRevealed} />
@@ -250,32 +250,46 @@ export function NewRows({ problems, ...context }: RowContext & { problems: Reado
   if (additions.length === 0) return null;
   return (
     <ul class="new-rows" aria-label="New secrets">
-      {additions.map((edit, index) => {
-        const [label, problem] = [`new secret ${index + 1}`, problems.get(edit.id)];
-        return (
-          <li key={edit.id}>
-            <Input
-              aria-label={`Name of ${label}`}
-              aria-invalid={!!problem}
-              placeholder="name"
-              mono
-              value={draft.relative(edit.name)}
-              onValue={(name) => draft.replace(edit.id, { ...edit, name: draft.directory.name + name })}
-            />
-            <span class="row value-cell">
-              <ValueInput {...context} edit={edit} label={label} />
-              <Button
-                variant="ghost"
-                size="small"
-                icon={X}
-                label={`Remove ${label}`}
-                onClick={() => draft.discard(edit.id)}
-              />
-            </span>
-            {problem && <p class="field-error small">{problem}</p>}
-          </li>
-        );
-      })}
+      {additions.map((edit, index) => (
+        <NewRow
+          key={edit.id}
+          {...context}
+          edit={edit}
+          label={`new secret ${index + 1}`}
+          problem={problems.get(edit.id)}
+        />
+      ))}
     </ul>
+  );
+}
+
+function NewRow({ problem, ...props }: ValueInputProps & { problem: string | undefined }) {
+  const { draft, edit, label } = props;
+  // After an upload there can be a thousand rows, and a keystroke changes one.
+  return useMemo(
+    () => (
+      <li>
+        <Input
+          aria-label={`Name of ${label}`}
+          aria-invalid={!!problem}
+          placeholder="name"
+          mono
+          value={draft.relative(edit.name)}
+          onValue={(name) => draft.replace(edit.id, { ...edit, name: draft.directory.name + name })}
+        />
+        <span class="row value-cell">
+          <ValueInput {...props} />
+          <Button
+            variant="ghost"
+            size="small"
+            icon={X}
+            label={`Remove ${label}`}
+            onClick={() => draft.discard(edit.id)}
+          />
+        </span>
+        {problem && <p class="field-error small">{problem}</p>}
+      </li>
+    ),
+    [edit, label, problem],
   );
 }

@@ -52,6 +52,8 @@ export function requireFew(count: number): void {
 
 export class DirectoryDraft {
   readonly revision = new Observable(0);
+  /** The progress of saving. */
+  readonly unsentCount = new Observable(0);
   readonly values = new Map<string, VersionValue>();
   /** The names of the secrets whose value is shown. */
   readonly revealed = new Set<string>();
@@ -109,8 +111,10 @@ export class DirectoryDraft {
   /** Resolves to whether the user agreed. */
   async discardAll(): Promise<boolean> {
     const isAgreed = this.changes.length === 0 || (await confirmDiscard());
-    if (isAgreed) this.#setEdits([]);
-    return isAgreed;
+    if (!isAgreed) return false;
+    this.#setEdits([]);
+    this.setOmissions([]);
+    return true;
   }
 
   setOmissions(omissions: readonly Omission[]): void {
@@ -191,31 +195,31 @@ export class DirectoryDraft {
     return [new Map(values), omissions];
   }
 
-  /** Saves the changes. Those that were not saved stay, each with its failure. */
+  /** Saves the changes. Those that were not saved stay, each with its failure. It renders only at the end. */
   async save(label: ChangeLabel): Promise<SavedEdit[]> {
+    const saved: SavedEdit[] = [];
     let isInterrupted = false;
-    const fail = (edit: Edit, failure: Edit["failure"]) =>
-      this.#setEdits(this.edits.map((other) => (other.id === edit.id ? { ...edit, failure } : other)));
-    const saved = await mapConcurrently(this.changes, async (edit): Promise<SavedEdit[]> => {
-      if (isInterrupted) {
-        // An earlier attempt may still have taken effect.
-        if (edit.failure?.kind !== "unknown") fail(edit, { kind: "skipped", message: "it was not sent" });
-        return [];
-      }
+    const fail = (edit: Edit, failure: Edit["failure"]) => {
+      this.edits = this.edits.map((other) => (other.id === edit.id ? { ...edit, failure } : other));
+    };
+    this.edits = this.changes;
+    this.unsentCount.set(this.edits.length);
+    await mapConcurrently(this.edits, async (edit) => {
+      // An earlier attempt may still have taken effect.
+      if (isInterrupted)
+        return edit.failure?.kind === "unknown" || fail(edit, { kind: "skipped", message: "it was not sent" });
       try {
-        const isChanged = await saveEdit(this.directory.mount, edit, label);
-        this.#forget(edit.name);
-        this.discard(edit.id);
-        return [{ edit, isChanged }];
+        saved.push({ edit, isChanged: await saveEdit(this.directory.mount, edit, label) });
+        this.edits = this.edits.filter(({ id }) => id !== edit.id);
       } catch (error) {
         isInterrupted ||= interruptsAll(error);
         fail(edit, failureOf(edit, error));
-        return [];
       }
+      this.unsentCount.set(this.unsentCount.value - 1);
     });
-    this.selection.clear();
-    this.#setEdits(this.changes);
-    return saved.flat();
+    for (const { edit } of saved) this.#forget(edit.name);
+    this.update(() => this.selection.clear());
+    return saved;
   }
 
   async #readAgreed(secret: DirectorySecret): Promise<VersionValue> {
@@ -260,9 +264,12 @@ async function attemptEach<T>(
 
 /** The draft of a directory's page. Leaving the page asks first, and the edits outlast the session. */
 export function useDirectoryDraft(directory: Directory | undefined): DirectoryDraft | undefined {
-  const draft = useMemo(() => directory && new DirectoryDraft(directory, interruptedState(WORK_NAME) ?? []), []);
+  const draft = useMemo(
+    () => directory && new DirectoryDraft(directory, interruptedState<DirectoryDraft>(WORK_NAME)?.edits ?? []),
+    [],
+  );
   useObservable(draft?.revision ?? NO_REVISION);
-  useUnsavedWork(WORK_NAME, draft?.changes.length ? draft.edits : undefined, async () => !draft || draft.discardAll());
+  useUnsavedWork(WORK_NAME, draft?.changes.length ? draft : undefined, async () => !draft || draft.discardAll());
   useEffect(() => () => draft?.values.clear(), []);
   return draft;
 }

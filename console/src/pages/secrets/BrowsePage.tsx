@@ -3,12 +3,13 @@
 import { Columns3, FileUp, FolderOpen, KeyRound, Lock, Plus, SearchX } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Mount, mountPath } from "../../api/mounts";
-import { getPermissions, listDirectory } from "../../api/secrets";
+import { getPermissions, listDirectory, type SecretRef } from "../../api/secrets";
 import { useSession } from "../../api/session";
 import {
   Async,
   Button,
   Card,
+  type CliExample,
   EmptyState,
   Icon,
   Kbd,
@@ -21,6 +22,7 @@ import {
 import { plural } from "../../lib/format";
 import { useDebounced, useResource, useShortcut } from "../../lib/hooks";
 import { followLink, setQuery, useRoute } from "../../lib/router";
+import { command, option } from "../../lib/shell";
 import { looksLikeCredential } from "../audit/filters";
 import { DirectoryEditor } from "../directory/DirectoryEditor";
 import { useDirectoryDraft } from "../directory/draft";
@@ -30,6 +32,7 @@ import { EditorDialog, interruptedTarget } from "./EditorDialog";
 import { EnvImportDialog } from "./EnvImportDialog";
 import { PathLinks } from "./PathLinks";
 import {
+  mountOptions,
   pathHref,
   refIn,
   type SecretsLocation,
@@ -127,7 +130,7 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
       }
       breadcrumbs={location && breadcrumbs(location)}
       description={location ? undefined : "Everything that you may list, in all mounts and namespaces."}
-      cli={listed && [{ label: "List the secrets", command: secretCommand("list", listed, { options: ["--tree"] }) }]}
+      cli={listed && cliExamples(listed)}
       actions={actions}
     >
       <SplitBanner />
@@ -171,6 +174,20 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
       )}
     </Page>
   );
+}
+
+function cliExamples(directory: SecretRef): CliExample[] {
+  const list = { label: "List the secrets", command: secretCommand("list", directory, { options: ["--tree"] }) };
+  if (!directory.name) return [list];
+  const prefix = [mountOptions(directory), option("--prefix", directory.name)];
+  return [
+    list,
+    { label: "Edit them", command: secretCommand("edit", directory) },
+    { label: "Upload a file", command: command("conclave", "import", "env", ".env", prefix) },
+    { label: "Download them as variables", command: command("conclave", "export", prefix) },
+    { label: "Move them", command: secretCommand("move", directory, { operands: ["NEW/"] }) },
+    { label: "Delete them", command: command("conclave", "delete", prefix, "--soft") },
+  ];
 }
 
 /** Text that is kept in the URL. Browsers limit how often a page may change that, so it follows after a pause. */
