@@ -101,6 +101,7 @@ mod keyed;
 mod native;
 mod partial_reads;
 mod report;
+mod restore_requests;
 mod seal_slots;
 mod setec;
 mod setec_server;
@@ -114,11 +115,11 @@ mod view_requests;
 
 pub use backup::Download;
 #[doc(inline)]
-pub use conclave_proto::reports;
-#[doc(inline)]
 pub use conclave_proto::{
     audit_export, audit_search, backups, cluster_settings, events, external_effects, messages, store, views,
 };
+#[doc(inline)]
+pub use conclave_proto::{reports, restore};
 pub use error::ClientError;
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};

@@ -127,6 +127,15 @@ pub struct RecoverSecret {
     /// Activate the new version. KV v1 mounts require this.
     #[serde(default)]
     pub activate: bool,
+    /// The rows are those of the secret with this name in another KV mount. This and the next two need an administrator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_other_mount: bool,
+    /// Write nothing if the active version has the value, or the newest one if it need not be activated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_unchanged: bool,
+    /// Write nothing. A version that would be written has the number 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 impl RecoverSecret {
@@ -138,6 +147,9 @@ impl RecoverSecret {
             rows: Base64Value(Plaintext::new(rows)),
             force: false,
             activate: false,
+            from_other_mount: false,
+            skip_unchanged: false,
+            dry_run: false,
         }
     }
 }

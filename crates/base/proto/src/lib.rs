@@ -34,6 +34,7 @@ pub mod policy_check;
 pub mod printed_name;
 pub mod reconciliation;
 pub mod reports;
+pub mod restore;
 pub mod seal_slots;
 pub mod secret_search;
 pub mod session;

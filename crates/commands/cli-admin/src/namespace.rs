@@ -1,8 +1,12 @@
-//! `conclave namespace`: lists, creates, updates and deletes namespaces.
+//! `conclave namespace`: lists, creates, updates, deletes and restores namespaces.
 
-use crate::{CommandFuture, text::list_or_none};
+use crate::{CommandFuture, mount::time, text::list_or_none};
 use clap::{Args, Subcommand};
-use conclave_cli_connection::vault::{Lookup, NamespaceArgs, VaultRequest, VaultSession, path_segment};
+use conclave_cli_connection::{
+    connection::Connection,
+    vault::{Lookup, NamespaceArgs, VaultRequest, VaultSession, path_segment},
+};
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     if_exists::IfExists,
@@ -10,6 +14,8 @@ use conclave_cli_io::{
     output::{Format, table},
 };
 use conclave_client::ClientError;
+use conclave_proto::restore::{NamespaceRestored, RemovedNamespace};
+use conclave_types::shell::shell_word;
 use conclave_vault_client::Reason;
 use futures::FutureExt;
 use serde::de::IgnoredAny;
@@ -19,7 +25,7 @@ use std::collections::BTreeMap;
 /// The mounts that every namespace has.
 const BUILT_IN_MOUNTS: [&str; 4] = ["auth/token/", "cubbyhole/", "identity/", "sys/"];
 
-/// List, create, update and delete namespaces
+/// List, create, update, delete and restore namespaces
 #[derive(Args, Debug)]
 pub struct Namespace {
     #[command(subcommand)]
@@ -56,10 +62,12 @@ enum Action {
         #[command(flatten)]
         target: NamespaceName,
     },
+    /// Show who created, changed, deleted or restored a namespace
+    History(ObjectHistory),
     /// Delete a namespace with its secrets, policies, users and tokens
     ///
-    /// This cannot be undone. Delete its child namespaces first. A token needs `delete` on sys/namespaces/NAME in the
-    /// parent.
+    /// For seven days, `conclave namespace restore` restores its data, but no token. Delete its child namespaces first. A
+    /// token needs `delete` on sys/namespaces/NAME in the parent.
     Delete {
         #[command(flatten)]
         confirmation: Confirmation,
@@ -67,6 +75,22 @@ enum Action {
         if_exists: IfExists,
         #[command(flatten)]
         target: NamespaceName,
+    },
+    /// List the deleted namespaces that can be restored, newest first. Requires `operate`
+    #[command(alias = "removed")]
+    Deleted {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Restore a deleted namespace at its former path. Requires `operate`
+    ///
+    /// Its secrets engines, policies, groups and people come back. Its tokens, secret IDs, API keys and leases stay revoked.
+    /// Its auth methods stay deleted, so nobody can log in until you restore one with `conclave mount restore`.
+    Restore {
+        /// The namespace's path from the root namespace, or its ID
+        name: String,
+        #[command(flatten)]
+        connection: Connection,
     },
     /// Delete the namespace at a path below --namespace
     #[command(hide = true)]
@@ -149,6 +173,35 @@ impl Action {
                         .await
                 };
                 VaultSession::run(&target.scope, format, work).await
+            }
+            Self::History(mut arguments) => {
+                // The parent has the record.
+                let path = arguments.name.trim_matches('/').to_owned();
+                if let Some((parent, _)) = path.rsplit_once('/') {
+                    let selected = arguments
+                        .scope
+                        .namespace()?
+                        .map(|selected| format!("{selected}/"));
+                    arguments.scope = arguments
+                        .scope
+                        .with_namespace(&(selected.unwrap_or_default() + parent));
+                }
+                path.rsplit('/')
+                    .next()
+                    .unwrap_or_default()
+                    .clone_into(&mut arguments.name);
+                arguments.run("namespace", format).await
+            }
+            Self::Deleted { connection } => {
+                let response = connection.client()?.removed_namespaces().await?;
+                let rows: Vec<_> = response.namespaces.iter().map(deleted_row).collect();
+                format.print(&response, || {
+                    table(["PATH", "ID", "DELETED", "RESTORABLE UNTIL", "MOUNTS"], &rows)
+                })
+            }
+            Self::Restore { name, connection } => {
+                let response = connection.client()?.restore_namespace(&name).await?;
+                format.print(&response, || describe_restore(&response))
             }
             Self::Remove { confirmation, target } => {
                 let work = async |session: &VaultSession| {
@@ -246,9 +299,12 @@ impl<'a> ChildNamespace<'a> {
             true => String::new(),
             false => format!(" Its mounts include {}.", list_or_none(&mount_paths)),
         };
+        let effect = format!(
+            "Its data is destroyed in seven days; until then `conclave namespace restore {}` restores it, but no token.",
+            shell_word(path)
+        );
         confirmation.require(&format!(
-            "Delete the namespace {path} with all its secrets, policies, users and tokens?{known_mounts} This cannot be \
-             undone."
+            "Delete the namespace {path} with all its secrets, policies, users and tokens?{known_mounts} {effect}"
         ))?;
         let request = VaultRequest::delete(&self.route).in_child_namespace(self.parent);
         // The only warning is that the namespace does not exist.
@@ -256,7 +312,7 @@ impl<'a> ChildNamespace<'a> {
             return if_exists.on_missing(self.not_found(), format);
         }
         format.print(&json!({"path": path, "removed": true}), || {
-            format!("The namespace {path} is deleted, and its tokens are revoked.")
+            format!("The namespace {path} is deleted, and its tokens are revoked. {effect}")
         })
     }
 
@@ -274,6 +330,37 @@ impl<'a> ChildNamespace<'a> {
     fn not_found(&self) -> CliError {
         ClientError::NotFound(format!("there is no namespace {}", self.path)).into()
     }
+}
+
+fn deleted_row(namespace: &RemovedNamespace) -> [String; 5] {
+    [
+        namespace.path.clone(),
+        namespace.id.clone(),
+        time(namespace.removed_ms),
+        time(namespace.until_ms),
+        list_or_none(&namespace.mounts),
+    ]
+}
+
+fn describe_restore(namespace: &NamespaceRestored) -> String {
+    let metadata = if namespace.has_metadata {
+        ""
+    } else {
+        "custom metadata, "
+    };
+    let mut text = format!(
+        "The namespace {} is restored, with its policies, groups and people.\nMounted again: {}\nNot restored: its \
+         {metadata}tokens, secret IDs, API keys and leases.",
+        namespace.path,
+        list_or_none(&namespace.mounts)
+    );
+    if !namespace.deleted_mounts.is_empty() {
+        text += "\nThese mounts are still deleted. An auth method comes back with its passwords and roles, so its users can log in again:";
+    }
+    for mount in &namespace.deleted_mounts {
+        text += &format!("\n  conclave mount restore {}  # {}", mount.accessor, mount.path);
+    }
+    text
 }
 
 /// Turns an ID or a path from the root namespace into a path from the selected one. `text` stays literal unless its first

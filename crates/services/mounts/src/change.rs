@@ -122,26 +122,40 @@ impl Mounts {
                 // This audits the attempt.
                 return Ok(draft.delete::<Mount>(&namespace.home, path)?);
             };
-            let mount = Mount::clone(&located_mount.mount);
-            unmount(draft, located_mount)?;
-            self.revoke(draft, mount.anchor)?;
-            RemovalRecord {
-                removed_ms,
-                namespace: namespace.path.as_str().to_owned(),
-                home: namespace.home.as_str().to_owned(),
-                what: RemovedItem::Mount {
-                    path: path.to_owned(),
-                    mount: Box::new(mount),
-                },
-                is_doomed: false,
-                import_blocks: ImportBlocks::load(draft, namespace, path)?,
-            }
-            .store(draft)
+            self.draft_disable(draft, located_mount, removed_ms)
         };
         let subject = format!("mount {path}");
         self.operations
             .change_records(caller, &subject, change, deadline)
             .await
+    }
+
+    /// Adds the disabling of a mount to the command.
+    pub(super) fn draft_disable(
+        &self,
+        draft: &mut Draft<'_>,
+        located_mount: &LocatedMount,
+        removed_ms: u64,
+    ) -> Result<(), OperationError> {
+        let LocatedMount {
+            namespace,
+            path,
+            mount,
+        } = located_mount;
+        unmount(draft, located_mount)?;
+        self.revoke(draft, mount.anchor)?;
+        RemovalRecord {
+            removed_ms,
+            namespace: namespace.path.as_str().to_owned(),
+            home: namespace.home.as_str().to_owned(),
+            what: RemovedItem::Mount {
+                path: path.clone(),
+                mount: Box::new(Mount::clone(mount)),
+            },
+            is_doomed: false,
+            import_blocks: ImportBlocks::load(draft, namespace, path)?,
+        }
+        .store(draft)
     }
 
     /// Moves a mount, with all its data, to another path in its namespace. Returns the migration ID.
@@ -169,15 +183,7 @@ impl Mounts {
             }
             check_path_for_engine(to, engine, "remount to destination")?;
             table.check_free(to)?;
-            let mut mount_move = MountMove {
-                id: random_uuid(),
-                from: from.to_owned(),
-                earlier_paths: Vec::new(),
-                has_all_paths: false,
-            };
-            if self.cluster.state_machine_version() >= RECORDED_GAPS {
-                mount_move.add_history(located_mount.mount.moved.as_ref());
-            }
+            let mount_move = self.new_move(&located_mount.mount, from);
             let id = mount_move.id.clone();
             let mount = Mount {
                 moved: Some(mount_move),
@@ -192,6 +198,20 @@ impl Mounts {
         self.operations
             .change_records(caller, &subject, change, deadline)
             .await
+    }
+
+    /// The record of a mount's move away from `from`.
+    pub(super) fn new_move(&self, mount: &Mount, from: &str) -> MountMove {
+        let mut mount_move = MountMove {
+            id: random_uuid(),
+            from: from.to_owned(),
+            earlier_paths: Vec::new(),
+            has_all_paths: false,
+        };
+        if self.cluster.state_machine_version() >= RECORDED_GAPS {
+            mount_move.add_history(mount.moved.as_ref());
+        }
+        mount_move
     }
 
     /// Puts a mount at a free path. It gets new anchors for its leases and its tokens, if its type has any.
@@ -338,7 +358,7 @@ fn is_reserved(path: &str) -> bool {
 }
 
 /// Checks that auth methods, and only they, are mounted below `auth/`, and that the path is not reserved.
-fn check_path_for_engine(path: &str, engine: Engine, verb: &str) -> Result<(), OperationError> {
+pub(super) fn check_path_for_engine(path: &str, engine: Engine, verb: &str) -> Result<(), OperationError> {
     let is_allowed = if engine.is_login() {
         path.starts_with(AUTH_PREFIX) && path.len() > AUTH_PREFIX.len()
     } else {

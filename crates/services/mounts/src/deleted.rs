@@ -149,7 +149,7 @@ impl Mounts {
         let home = home.map_err(|error| OperationError::Damaged(error.to_string()))?;
         let uuid = match &removal.what {
             RemovedItem::Mount { path, mount } => return Ok(vec![DeletedMount::new(&home, path, mount)]),
-            RemovedItem::Namespace { uuid } => uuid.clone(),
+            RemovedItem::Namespace { uuid, .. } => uuid.clone(),
         };
         // The token mount stands for the namespace, which may have had no other.
         let tokens = Mount::new_built_in(
@@ -170,7 +170,7 @@ impl Mounts {
     }
 
     /// All records in a directory of the root namespace.
-    async fn all_in<R: Record>(
+    pub(super) async fn all_in<R: Record>(
         &self,
         directory: &str,
         deadline: Instant,

@@ -15,6 +15,7 @@
 //! | `namespace_changes` | creating, updating and deleting namespaces |
 //! | `offline` | listing the namespaces of a state that no node is serving |
 //! | `removed` | disabled mounts, and restoring them |
+//! | `removed_namespaces` | listing and restoring deleted namespaces |
 //! | `repeated_reads` | checking the setting that lets repeated reads share audit entries |
 //! | `deleted` | the paths of deleted mounts, for audit searches |
 //! | `sweep` | destroying their data after the recovery period |
@@ -43,6 +44,7 @@ mod log_out;
 mod namespace_changes;
 mod offline;
 mod removed;
+mod removed_namespaces;
 mod repeated_reads;
 mod role_certificates;
 pub mod sweep;
@@ -54,6 +56,7 @@ pub use deleted::DeletedMount;
 pub use find::PathResolution;
 pub use offline::stored_namespaces;
 pub use removed::{RECOVERY_PERIOD, RestorableMount};
+pub use removed_namespaces::RestorableNamespace;
 pub use role_certificates::RoleCertificates;
 pub use sweep::sweep;
 pub use unchanged::{KvMountPath, MountUnchanged, ResolvedPath};

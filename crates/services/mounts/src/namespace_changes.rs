@@ -9,8 +9,10 @@ use super::{
     removed::{RemovalRecord, RemovedItem},
 };
 use conclave_catalog::registry::Draft;
+use conclave_cluster::apply::CLUSTER_SETTINGS;
 use conclave_operations::operations::{Caller, OperationError};
 use conclave_types::name::{NamespacePath, is_invisible};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Names that have a special meaning in paths or exist in every namespace.
@@ -125,7 +127,7 @@ impl Mounts {
     }
 
     /// Deletes a namespace. Once this returns, its contents are unreachable and its tokens are revoked.
-    /// Returns whether it existed.
+    /// It can be [restored](Self::restore_namespace) for a while. Returns whether it existed.
     pub async fn delete_namespace(
         &self,
         caller: &Caller,
@@ -144,6 +146,8 @@ impl Mounts {
             if mount_table(draft, namespace)?.namespaces().next().is_some() {
                 return Err(invalid("unable to delete namespace containing child namespaces"));
             }
+            let record = draft.get::<NamespaceRecord>(&parent.home, name)?;
+            let record = record.filter(|_| self.cluster.state_machine_version() >= CLUSTER_SETTINGS);
             draft.delete::<NamespaceRecord>(&parent.home, name)?;
             draft.delete::<NamespaceId>(&NamespacePath::root(), namespace.id())?;
             self.revoke(draft, namespace.anchor)?;
@@ -153,6 +157,7 @@ impl Mounts {
                 home: namespace.home.as_str().to_owned(),
                 what: RemovedItem::Namespace {
                     uuid: namespace.uuid.clone(),
+                    record: record.map(Arc::unwrap_or_clone),
                 },
                 is_doomed: false,
                 import_blocks: Default::default(),
@@ -197,7 +202,11 @@ fn check_name(name: &str) -> Result<(), OperationError> {
 }
 
 impl super::table::MountTable {
-    fn check_namespace_allowed(&self, parent: &Namespace, name: &str) -> Result<(), OperationError> {
+    pub(super) fn check_namespace_allowed(
+        &self,
+        parent: &Namespace,
+        name: &str,
+    ) -> Result<(), OperationError> {
         let path = format!("{name}/");
         let mut mounts = self.mounts().map(|mount| mount.path.as_str());
         if let Some(conflict) = mounts.find(|mount| mount.starts_with(&path)) {

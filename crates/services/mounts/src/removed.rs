@@ -1,10 +1,11 @@
-//! Records of disabled mounts and deleted namespaces. A mount can be restored for a week, and then the
-//! [sweep](super::sweep) destroys its data.
+//! Records of disabled mounts and deleted namespaces. They can be restored for a week, and then the
+//! [sweep](super::sweep) destroys their data.
 
 use super::{
-    Mount, Mounts, Namespace,
-    change::record_read_window,
+    Mount, Mounts, Namespace, NamespaceRecord,
+    change::{check_path, check_path_for_engine, record_read_window},
     drafts::{invalid, mount_table},
+    table::MountTable,
 };
 use conclave_catalog::registry::{Draft, Record};
 use conclave_operations::{
@@ -13,7 +14,7 @@ use conclave_operations::{
 };
 use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
-use std::{mem, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::HashSet, mem, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -43,8 +44,16 @@ pub(super) struct RemovalRecord {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RemovedItem {
-    Mount { path: String, mount: Box<Mount> },
-    Namespace { uuid: String },
+    Mount {
+        path: String,
+        mount: Box<Mount>,
+    },
+    Namespace {
+        uuid: String,
+        /// Since state machine version 15.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        record: Option<NamespaceRecord>,
+    },
 }
 
 /// A disabled mount that can be restored.
@@ -95,7 +104,7 @@ impl RemovalRecord {
     pub(super) fn store(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
         let id = match &self.what {
             RemovedItem::Mount { mount, .. } => &mount.accessor,
-            RemovedItem::Namespace { uuid } => uuid,
+            RemovedItem::Namespace { uuid, .. } => uuid,
         };
         Ok(draft.put(&NamespacePath::root(), &record_name(id), self)?)
     }
@@ -127,13 +136,15 @@ impl RemovalRecord {
 }
 
 impl Mounts {
-    /// The maximum number of mounts in a listing.
-    const LISTED_MAX: usize = 10_000;
+    /// The maximum number of mounts or namespaces in a listing.
+    pub(super) const LISTED_MAX: usize = 10_000;
     /// The number of records that are read together.
     const PAGE_SIZE: usize = 1_000;
 
     /// Lists the restorable mounts, newest first: all, or those from one full path. Requires `operate`, and
     /// is audited.
+    ///
+    /// Those of deleted namespaces are not restorable. They end the list for a path, so that a restore can explain that.
     pub async fn restorable(
         &self,
         caller: &Caller,
@@ -145,13 +156,21 @@ impl Mounts {
             .look_at_records(caller, "removed mounts", deadline)
             .await?;
         let (root, founded_ms) = (NamespacePath::root(), self.cluster.view().last_restored_ms()?);
-        let (mut mounts, mut after) = (Vec::<RestorableMount>::new(), None::<String>);
+        let namespaces = self.namespaces(&Namespace::root(), deadline).await?;
+        let homes = namespaces
+            .iter()
+            .map(|namespace| namespace.home.as_str().to_owned());
+        let homes: Arc<HashSet<String>> = Arc::new(homes.chain([String::new()]).collect());
+        let (mut mounts, mut after) = (Vec::<(bool, RestorableMount)>::new(), None::<String>);
         loop {
-            let path = path.map(str::to_owned);
+            let (path, homes) = (path.map(str::to_owned), homes.clone());
             let pick = move |_: &str, removal: Arc<RemovalRecord>| {
                 let restorable = RemovalRecord::clone(&removal).into_restorable(founded_ms)?;
-                let is_meant = path.as_ref().is_none_or(|path| restorable.full_path() == *path);
-                is_meant.then_some(restorable)
+                let has_namespace = homes.contains(&removal.home);
+                let is_meant = path
+                    .as_ref()
+                    .map_or(has_namespace, |path| restorable.full_path() == *path);
+                is_meant.then_some((has_namespace, restorable))
             };
             let page = operations
                 .registry()
@@ -164,13 +183,16 @@ impl Mounts {
                     deadline,
                 )
                 .await?;
-            after = page.picked.last().map(|last| record_name(&last.mount.accessor));
+            after = page
+                .picked
+                .last()
+                .map(|(_, last)| record_name(&last.mount.accessor));
             // Records are stored in no meaningful order.
             mounts.extend(page.picked);
-            mounts.sort_unstable_by_key(|mount| std::cmp::Reverse(mount.removed_ms));
+            mounts.sort_unstable_by_key(|(has_namespace, mount)| Reverse((*has_namespace, mount.removed_ms)));
             mounts.truncate(Self::LISTED_MAX);
             if !page.has_more {
-                return Ok(mounts);
+                return Ok(mounts.into_iter().map(|(_, mount)| mount).collect());
             }
         }
     }
@@ -186,27 +208,48 @@ impl Mounts {
         accessor: &str,
         deadline: Instant,
     ) -> Result<RestorableMount, OperationError> {
+        self.restore_to(caller, accessor, None, deadline).await
+    }
+
+    /// Like [`Self::restore`]. `to` is another path from the root namespace, which ends in a slash. It must be in the mount's
+    /// own namespace, to which all its ciphertexts are bound. The result has the new path.
+    pub async fn restore_to(
+        &self,
+        caller: &Caller,
+        accessor: &str,
+        to: Option<&str>,
+        deadline: Instant,
+    ) -> Result<RestorableMount, OperationError> {
         let (root, founded_ms) = (NamespacePath::root(), self.cluster.view().last_restored_ms()?);
         let change = |draft: &mut Draft<'_>| {
             let removal = draft
                 .get::<RemovalRecord>(&root, &record_name(accessor))?
                 .ok_or(OperationError::NotFound)?;
             let restorable = RemovalRecord::clone(&removal).into_restorable(founded_ms);
-            let restorable = restorable.ok_or(OperationError::NotFound)?;
+            let mut restorable = restorable.ok_or(OperationError::NotFound)?;
             let namespace = self.namespace_in(draft, &restorable.namespace)?;
             let namespace = namespace.filter(|namespace| namespace.home.as_str() == removal.home);
             let no_namespace = || {
                 invalid(format!(
-                    "the mount cannot be restored because its namespace {:?} was deleted",
+                    "the mount cannot be restored because its namespace {:?} was deleted. Restore that first with \
+                     `conclave namespace restore`. Or copy its secrets into a new mount: take a backup, and use \
+                     `conclave backup recover`",
                     restorable.namespace
                 ))
             };
             let namespace = namespace.ok_or_else(no_namespace)?;
-            mount_table(draft, &namespace)?.check_free(&restorable.path)?;
-            let mut mount = restorable.mount.clone();
-            let old_window_s = mem::take(&mut mount.config.repeated_read_window);
-            record_read_window(draft, &namespace, &restorable.path, old_window_s, &mut mount);
-            self.mount_at(draft, &namespace, &restorable.path, mount)?;
+            let (table, mut mount) = (mount_table(draft, &namespace)?, restorable.mount.clone());
+            if let Some(to) = to.filter(|to| *to != restorable.full_path()) {
+                let path = table.path_within(&namespace, to)?;
+                check_path(path)?;
+                check_path_for_engine(path, mount.engine, "restore the mount to")?;
+                mount.moved = Some(self.new_move(&mount, &restorable.path));
+                // These would apply at its old path, and may have been set since it was disabled.
+                ImportBlocks::load(draft, &namespace, &restorable.path)?.copy_to(draft, &namespace, path)?;
+                path.clone_into(&mut restorable.path);
+            }
+            table.check_free(&restorable.path)?;
+            self.mount_again(draft, &namespace, &restorable.path, mount)?;
             removal
                 .import_blocks
                 .copy_to(draft, &namespace, &restorable.path)?;
@@ -219,8 +262,25 @@ impl Mounts {
             .await
     }
 
+    /// Puts a restored mount at a path, without its leases and its window for repeated reads.
+    pub(super) fn mount_again(
+        &self,
+        draft: &mut Draft<'_>,
+        namespace: &Namespace,
+        path: &str,
+        mut mount: Mount,
+    ) -> Result<(), OperationError> {
+        let old_window_s = mem::take(&mut mount.config.repeated_read_window);
+        record_read_window(draft, namespace, path, old_window_s, &mut mount);
+        self.mount_at(draft, namespace, path, mount)
+    }
+
     /// Resolves a namespace path. The command is rejected if the result changes before it applies.
-    fn namespace_in(&self, draft: &mut Draft<'_>, path: &str) -> Result<Option<Namespace>, OperationError> {
+    pub(super) fn namespace_in(
+        &self,
+        draft: &mut Draft<'_>,
+        path: &str,
+    ) -> Result<Option<Namespace>, OperationError> {
         let mut namespace = Namespace::root();
         for name in path.split('/').filter(|name| !name.is_empty()) {
             match mount_table(draft, &namespace)?.namespace(name) {
@@ -229,6 +289,29 @@ impl Mounts {
             }
         }
         Ok(Some(namespace))
+    }
+}
+
+impl MountTable {
+    /// Converts a path from the root namespace into one of this table's namespace.
+    fn path_within<'p>(&self, namespace: &Namespace, full_path: &'p str) -> Result<&'p str, OperationError> {
+        let prefix = namespace.path_of("");
+        let is_in_child = |path: &str| {
+            path.split('/')
+                .next()
+                .is_some_and(|name| self.namespace(name).is_some())
+        };
+        let path = full_path.strip_prefix(&prefix).filter(|path| !is_in_child(path));
+        path.ok_or_else(|| {
+            let own_namespace = match namespace.is_root() {
+                true => "the root namespace".to_owned(),
+                false => format!("whose paths start with {prefix}"),
+            };
+            invalid(format!(
+                "{full_path:?} is outside the mount's namespace, {own_namespace}. A mount cannot leave its namespace; \
+                 `conclave backup recover --from` copies its secrets"
+            ))
+        })
     }
 }
 

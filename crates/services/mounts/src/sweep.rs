@@ -134,7 +134,7 @@ impl Mounts {
         forget.await
     }
 
-    /// Marks a removal as final. Returns false if the mount was restored. If it was restored and removed
+    /// Marks a removal as final. Returns false if its object was restored. If it was restored and removed
     /// again, the record has the same name but a new recovery period.
     async fn mark_final(
         &self,
@@ -170,7 +170,7 @@ impl Mounts {
                 }
                 return self.destroy_mount(caller, &home, mount).await;
             }
-            RemovedItem::Namespace { uuid } => uuid,
+            RemovedItem::Namespace { uuid, .. } => uuid,
         };
         let records = self
             .operations

@@ -2,7 +2,7 @@
 
 use super::{BUILT_IN_MOUNTS, LocatedMount, Mount, Namespace, NamespaceRecord};
 use conclave_catalog::registry::{CorruptRecordError, Record, Records};
-use conclave_cluster::command::Precondition;
+use conclave_cluster::{command::Precondition, model::LeaseId};
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use zeroize::Zeroizing;
 
@@ -10,6 +10,8 @@ use zeroize::Zeroizing;
 pub(super) struct MountTable {
     /// The precondition that no authorization record of the namespace has changed, including these.
     pub(super) precondition: Precondition,
+    /// The anchor that the mounts' copies of the namespace have. A restored namespace has the same records and a new anchor.
+    anchor: Option<LeaseId>,
     namespaces: Arc<BTreeMap<String, Namespace>>,
     mounts: Arc<BTreeMap<String, Arc<LocatedMount>>>,
 }
@@ -42,13 +44,21 @@ impl MountTable {
             // The maps survive changes to other kinds of records. The precondition does not.
             let kinds = &[Mount::KIND, NamespaceRecord::KIND, DefaultMountMarker::KIND];
             let maps = records.index_of(kinds, || Self::build(records, namespace))?;
+            if maps.anchor != namespace.anchor {
+                return Self::build(records, namespace);
+            }
             Ok(Self {
                 precondition: records.unchanged(),
+                anchor: maps.anchor,
                 namespaces: maps.namespaces.clone(),
                 mounts: maps.mounts.clone(),
             })
         };
-        records.derived("what is mounted", |_: &Self| true, read)
+        records.derived(
+            "what is mounted",
+            |table: &Self| table.anchor == namespace.anchor,
+            read,
+        )
     }
 
     fn build(records: &Records, namespace: &Namespace) -> Result<Self, CorruptRecordError> {
@@ -82,6 +92,7 @@ impl MountTable {
         }
         Ok(Self {
             precondition: records.unchanged(),
+            anchor: namespace.anchor,
             namespaces: namespaces.into(),
             mounts: mounts.into(),
         })
@@ -140,6 +151,7 @@ mod tests {
                 secret: conclave_cluster::model::SecretId([0; 16]),
                 revision: 0,
             },
+            anchor: None,
             namespaces: Arc::default(),
             mounts: Arc::new(paths.iter().map(mounted).collect()),
         }

@@ -2,7 +2,8 @@
 
 pub use conclave_mounts::{
     AuthCleanUpHook, DeletedMount, KvMountPath, MountUnchanged, Mounts, PathResolution, RECOVERY_PERIOD,
-    ResolvedPath, RestorableMount, RoleCertificates, check_mount_path, stored_namespaces,
+    ResolvedPath, RestorableMount, RestorableNamespace, RoleCertificates, check_mount_path,
+    stored_namespaces,
 };
 pub use conclave_operations::mounts::{
     CleanUpHook, Engine, EngineType, ImportBlocks, LocatedMount, Metadata, Mount, MountMove, MountSettings,

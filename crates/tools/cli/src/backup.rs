@@ -46,7 +46,7 @@ use std::{
 use target::ReplacedFile;
 use tokio::task::spawn_blocking;
 
-/// Back up the cluster to a file; list or verify backups; recover a secret
+/// Back up the cluster to a file; list or verify backups; recover secrets
 ///
 /// Any node can serve a backup while the cluster is running. A backup contains only ciphertext. Restoring it
 /// requires the seal key, which it does not contain. For scheduled backups, see [backup] in the nodes'
@@ -73,7 +73,7 @@ pub struct Backup {
 enum Action {
     List(list::List),
     Verify(Verify),
-    Recover(Box<recover::Recover>),
+    Recover(Box<recover::RecoverCommand>),
 }
 
 /// Verify a backup offline

@@ -14,6 +14,7 @@ use conclave_cli_connection::{
     connection::Connection,
     vault::{NamespaceArgs, VaultRequest, VaultSession},
 };
+use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     input::Confirmation,
@@ -23,6 +24,7 @@ use conclave_cli_io::{
 use conclave_proto::{
     kinds::EngineKind,
     messages::RemovedMount,
+    restore::RestoreMountTo,
     views::{MountDescription, SPLIT_NOTICE},
 };
 use conclave_types::time::timestamp;
@@ -57,6 +59,11 @@ enum Action {
     Update(Update),
     #[command(hide = true)]
     Tune(Update),
+    /// Show who changed the mounts at a path, and how
+    ///
+    /// The path of an auth method starts with auth/. A move appears as a deletion at the old path and a creation at the new
+    /// one, with the same accessor.
+    History(ObjectHistory),
     Move(Move),
     Block(block::Block),
     Delete(Delete),
@@ -64,17 +71,22 @@ enum Action {
     #[command(hide = true)]
     Remove(Delete),
     /// List the deleted mounts that can be restored, newest first. Requires `operate`
+    ///
+    /// `conclave namespace deleted` lists the mounts of deleted namespaces.
     #[command(alias = "removed")]
     Deleted {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Restore a deleted mount at its former path. Requires `operate`
+    /// Restore a deleted mount at its former path or another one. Requires `operate`
     ///
     /// All its data is restored. Users of an auth method have to log in again. A window for repeated reads is turned off.
     Restore {
         /// The mount's path from the root namespace, or its accessor
         mount: String,
+        /// Its new path from the root namespace, if not the former one. It must be in the mount's own namespace
+        #[arg(long, value_name = "PATH")]
+        to: Option<String>,
         #[command(flatten)]
         connection: Connection,
     },
@@ -185,6 +197,11 @@ impl Action {
                 VaultSession::run(&target.scope, format, work).await
             }
             Self::Update(command) => command.run("updated", format).await,
+            Self::History(mut arguments) => {
+                mount_name::resolve(&mut arguments.name, &mut arguments.scope, false, format).await?;
+                arguments.name = MountPath::any(&arguments.name)?.to_string();
+                arguments.run("mount", format).await
+            }
             Self::Tune(command) => command.run("tuned", format).await,
             Self::Move(mut command) => {
                 command.resolve(format).await?;
@@ -219,8 +236,13 @@ impl Action {
                     )
                 })
             }
-            Self::Restore { mount, connection } => {
-                let response = connection.client()?.restore_mount(&mount).await?;
+            Self::Restore {
+                mount,
+                to,
+                connection,
+            } => {
+                let request = RestoreMountTo { mount, to };
+                let response = connection.client()?.restore_mount_to(&request).await?;
                 format.print(&response, || format!("{} is mounted again.", response.path))
             }
         }
@@ -505,6 +527,6 @@ fn row(mount: &RemovedMount) -> [String; 5] {
     ]
 }
 
-fn time(time_ms: u64) -> String {
+pub(crate) fn time(time_ms: u64) -> String {
     timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.0}"))
 }

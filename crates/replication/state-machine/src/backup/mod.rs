@@ -13,7 +13,7 @@
 //! | `writer` | streams a state as a backup |
 //! | `reader` | reads and verifies an untrusted backup |
 //! | `file_parts` | splits audit files into parts, and verifies those |
-//! | `secret_rows` | picks one version of one secret out of a backup |
+//! | `secret_rows` | picks one version each of some secrets out of a backup |
 
 mod file_parts;
 mod format;
@@ -26,8 +26,10 @@ pub(crate) mod tests;
 mod writer;
 
 pub use format::{FilePart, Header};
-pub use reader::{BackupError, Contents, extract, parse_header, read_audit_files, verify};
-pub use secret_rows::SecretRows;
+pub use reader::{
+    BackupError, Contents, extract, extract_all, list_secrets, parse_header, read_audit_files, verify,
+};
+pub use secret_rows::{SecretRows, SecretTable};
 pub use writer::Backup;
 
 pub(crate) use format::Part;

@@ -2,9 +2,10 @@
 //! memory is allocated only as bytes arrive.
 
 use super::{
-    SecretRows,
+    SecretRows, SecretTable,
     file_parts::FileValidator,
     format::{FilePart, Header, LENGTH_BYTES, Pair, Part, TITLE},
+    secret_rows::{add_named_secret, observe_in_table},
 };
 use crate::{
     apply::NEWEST_STATE_MACHINE_VERSION,
@@ -12,8 +13,8 @@ use crate::{
         SavedRoots,
         segments::{SEGMENTS_KEY, SegmentRecord, SegmentsMeta},
     },
-    model::{Ciphertext, NameKey},
-    state::{Digest as StateDigest, META_KEY, Meta, Table},
+    model::{Ciphertext, NameKey, SecretId},
+    state::{Digest as StateDigest, META_KEY, Meta, Table, keys},
 };
 use conclave_audit_files::FileRecord;
 use conclave_raft::{
@@ -75,16 +76,65 @@ pub fn verify(source: impl Read, on_progress: impl FnMut(&Header, u64)) -> Resul
 /// Like [`verify`], and also fills `rows` from the secret at `name_key`. Discard them if this returns an
 /// error.
 pub fn extract(
-    source: impl Read,
+    mut source: impl Read,
     (name_key, rows): (NameKey, &mut SecretRows),
-    on_progress: impl FnMut(&Header, u64),
+    mut on_progress: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
     let mut observe = |pair: &Pair| rows.observe(name_key, pair).map_err(io::Error::other);
-    let take = |part: &Part| match part {
-        Part::Pairs(pairs) => pairs.iter().try_for_each(&mut observe),
+    read_pairs(&mut source, &mut observe, &mut on_progress)
+}
+
+/// Like [`verify`], and also returns the secrets that have a name, with their active versions but without values.
+pub fn list_secrets(
+    source: &mut dyn Read,
+    on_progress: &mut dyn FnMut(&Header, u64),
+) -> Result<(Contents, SecretTable), BackupError> {
+    let mut secrets = SecretTable::new();
+    let mut observe = |pair: &Pair| match pair.table {
+        Table::Place => add_named_secret(&mut secrets, pair).map_err(io::Error::other),
+        Table::Value => Ok(()),
+        _ => observe_in_table(&mut secrets, pair).map_err(io::Error::other),
+    };
+    let contents = read_pairs(source, &mut observe, on_progress)?;
+    Ok((contents, secrets))
+}
+
+/// Like [`extract`], for some of the secrets that [`list_secrets`] returned. Fails if their values exceed `bytes_max`.
+pub fn extract_all(
+    source: &mut dyn Read,
+    secrets: &mut SecretTable,
+    bytes_max: usize,
+    on_progress: &mut dyn FnMut(&Header, u64),
+) -> Result<Contents, BackupError> {
+    let mut bytes = 0;
+    let mut observe = |pair: &Pair| {
+        observe_in_table(secrets, pair).map_err(io::Error::other)?;
+        let selected = pair.key.first_chunk().and_then(|id| secrets.get(&SecretId(*id)));
+        if pair.table == Table::Value
+            && selected.is_some_and(|(_, rows)| rows.version == keys::version_of_key(&pair.key))
+        {
+            bytes += pair.value.len();
+        }
+        match bytes <= bytes_max {
+            true => Ok(()),
+            false => Err(io::Error::other(format!(
+                "the selected values have more than {bytes_max} bytes; select fewer"
+            ))),
+        }
+    };
+    read_pairs(source, &mut observe, on_progress)
+}
+
+fn read_pairs(
+    source: &mut dyn Read,
+    observe: &mut dyn FnMut(&Pair) -> io::Result<()>,
+    on_progress: &mut dyn FnMut(&Header, u64),
+) -> Result<Contents, BackupError> {
+    let mut take = |part: &Part| match part {
+        Part::Pairs(pairs) => pairs.iter().try_for_each(&mut *observe),
         _ => Ok(()),
     };
-    read(source, take, on_progress)
+    read_parts(source, &mut take, on_progress)
 }
 
 /// Like [`verify`], and also passes each part of an audit file to `take`, before the file's hash is checked.

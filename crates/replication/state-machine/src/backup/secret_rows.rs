@@ -1,11 +1,12 @@
-//! Picks one version of one secret out of the pairs of a backup.
+//! Picks one version each of some secrets out of the pairs of a backup.
 
 use super::format::Pair;
 use crate::{
-    model::{Ciphertext, NameKey, SecretId, SecretRecord, Version, VersionRecord},
+    model::{Ciphertext, NameHmac, NameKey, SecretId, SecretRecord, Version, VersionRecord},
     state::{NameKeyRow, StoredValue, Table, keys},
 };
 use conclave_raft::codec::{self, CodecError};
+use std::collections::BTreeMap;
 
 /// What a backup has of one version. Each field is `None` if the backup lacks it.
 #[derive(Default)]
@@ -43,5 +44,36 @@ impl SecretRows {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// The rows of several secrets, each with its name key.
+pub type SecretTable = BTreeMap<SecretId, (NameKey, SecretRows)>;
+
+/// Adds the secret of a name key to the table, unless it is a record of the system namespace.
+pub(super) fn add_named_secret(secrets: &mut SecretTable, pair: &Pair) -> Result<(), CodecError> {
+    if let Ok(key) = pair.key[..].try_into()
+        && let name_key = NameKey::from_key(key)
+        && name_key.namespace != NameHmac::SYSTEM_NAMESPACE
+        && let Some(secret) = NameKeyRow::decode(&pair.value)?.record.secret
+    {
+        let rows = SecretRows {
+            secret: Some(secret),
+            ..SecretRows::default()
+        };
+        secrets.insert(secret, (name_key, rows));
+    }
+    Ok(())
+}
+
+/// Passes a pair to the rows of the secret whose ID starts its key.
+pub(super) fn observe_in_table(secrets: &mut SecretTable, pair: &Pair) -> Result<(), CodecError> {
+    match pair
+        .key
+        .first_chunk()
+        .and_then(|id| secrets.get_mut(&SecretId(*id)))
+    {
+        Some((name_key, rows)) => rows.observe(*name_key, pair),
+        None => Ok(()),
     }
 }

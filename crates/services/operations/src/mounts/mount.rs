@@ -1,8 +1,8 @@
 //! The stored record of a mount, and the types of secrets engine and auth method.
 
-use super::{Namespace, uuid};
+use super::{Namespace, mount_history, uuid};
 use crate::operations::{Caller, OperationError, Operations};
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::LeaseId;
 use conclave_types::{
     accessor::vault_mount_prefix,
@@ -571,8 +571,32 @@ pub fn is_key_store(store: &StoreName) -> bool {
         }
 }
 
+/// Whether a store belongs to a KV mount, even a destroyed one.
+pub(crate) fn is_kv_store(store: &StorePath) -> bool {
+    let prefix = store.store.as_str().rsplit_once('_').map(|(prefix, _)| prefix);
+    *store == StorePath::setec() || matches!(prefix, Some("kv" | "generic"))
+}
+
 impl Record for Mount {
     const KIND: &'static str = "mount";
+
+    fn history_view(&self, path: &str) -> Option<HistoryView> {
+        Some(mount_history::view(self, path))
+    }
+
+    fn built_in_view(&self, path: &str) -> Option<HistoryView> {
+        let untuned_mount = if self.is_setec() && path == "secret/" {
+            Self::default_mount()
+        } else if BUILT_IN_MOUNTS.contains(&(path, self.engine)) {
+            Self {
+                accessor: self.accessor.clone(),
+                ..Self::new_built_in(self.engine, &Namespace::root())
+            }
+        } else {
+            return None;
+        };
+        untuned_mount.history_view(path)
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

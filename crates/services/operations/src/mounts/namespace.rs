@@ -1,13 +1,14 @@
 //! The namespace type, its stored record and its storage path.
 
 use super::uuid;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{HistoryView, Record};
 use conclave_cluster::model::LeaseId;
 use conclave_types::{
     name::{NameError, NamespacePath},
     plaintext,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
 use zeroize::Zeroizing;
 
@@ -49,6 +50,16 @@ pub struct NamespaceRecord {
 
 impl Record for NamespaceRecord {
     const KIND: &'static str = "namespace";
+
+    fn history_view(&self, name: &str) -> Option<HistoryView> {
+        let fields = json!({"custom_metadata": self.metadata});
+        Some(HistoryView::new(
+            "namespace",
+            name,
+            format!("sys/namespaces/{name}"),
+            fields,
+        ))
+    }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)

@@ -3,8 +3,10 @@
 //! The client extracts the ciphertext from the file, so that a backup of any size can be used. The node can decrypt it,
 //! because the keyring retains all data keys, and the ciphertexts of the value and the name are both bound to the secret's
 //! ID. The value does not leave the node: it is written under the same name, where reading it is audited as usual.
+//! A copy into another mount is also audited as a read of the source (rule 10).
 
 use super::{CasCondition, PutOptions, WriteRules};
+use crate::mounts::is_kv_store;
 use crate::operations::{Caller, OperationError, Operations, WriteResult, call::Call, target::audit_name};
 use conclave_audit::{Checkpoint, CheckpointKey, Log, Subject, format_time_ms};
 use conclave_cluster::{
@@ -38,6 +40,8 @@ pub struct RecoveredValue {
     record: VersionRecord,
     /// The audit detail of the write.
     detail: String,
+    /// Where the backup has it.
+    source: (FullName, SecretId, Version),
 }
 
 impl BackedUpVersion {
@@ -67,6 +71,11 @@ impl BackedUpVersion {
     pub fn version(&self) -> Version {
         self.version
     }
+
+    /// The secret's ID and encrypted name.
+    pub fn encrypted_name(&self) -> (SecretId, Ciphertext) {
+        (self.secret, self.name.clone())
+    }
 }
 
 impl Operations {
@@ -80,6 +89,58 @@ impl Operations {
         let call = Call::begin(self, reader, Action::Get, Subject::Secret(name), deadline).await?;
         call.require(Right::Get, None).await?;
         Ok(call.keyring.name_key(name))
+    }
+
+    /// Verifies a backup's signed `statement`, and decrypts names from it. `None`: the secret is not in a KV mount. The API
+    /// checks and audits that the caller is an administrator.
+    pub async fn decrypt_backup_names(
+        &self,
+        statement: &str,
+        names: &[(SecretId, Ciphertext)],
+        deadline: Instant,
+    ) -> Result<Vec<Option<FullName>>, OperationError> {
+        let index = self.cluster.read_barrier(deadline).await?.index;
+        let keyring = self.sealer.keyring_as_of(index, deadline).await?;
+        // Each name is authenticated by its own encryption, so a leaked signing key does no harm here.
+        verify_statement(statement, &self.cluster.view(), &keyring, true)?;
+        let decrypt = |(secret, name): &(SecretId, Ciphertext)| {
+            let name = keyring.decrypt_name(*secret, name).ok();
+            name.filter(|name| is_kv_store(&name.store_path()))
+        };
+        Ok(names.iter().map(decrypt).collect())
+    }
+
+    /// The available version of `name` that already has a recovered value, and whether it is active. Only the active version
+    /// counts, and the newest if `may_be_staged`. This node must have passed a read barrier. The API checks that the caller
+    /// is an administrator.
+    pub fn version_with_recovered(
+        &self,
+        name: &FullName,
+        recovery: &RecoveredValue,
+        may_be_staged: bool,
+    ) -> Result<Option<(Version, bool)>, OperationError> {
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let Some(id) = view.secret_at(&keyring.name_key(name))? else {
+            return Ok(None);
+        };
+        let Some(secret) = view.secret(&id)?.filter(|secret| secret.deleted.is_none()) else {
+            return Ok(None);
+        };
+        let newest = secret.used.highest().filter(|_| may_be_staged);
+        for number in secret.active.into_iter().chain(newest) {
+            let version = view
+                .version(&id, number)?
+                .filter(|version| version.is_available(view.time_ms()));
+            let digest = version.and_then(|version| version.digest);
+            if digest.is_some_and(|digest| {
+                keyring
+                    .check_digest(id, recovery.value.as_bytes(), &digest)
+                    .is_ok()
+            }) {
+                return Ok(Some((number, secret.active == Some(number))));
+            }
+        }
+        Ok(None)
     }
 
     /// Verifies the backup's signed `statement`, and decrypts the version. Requires `get`. The API checks and audits
@@ -147,6 +208,7 @@ impl Operations {
             lifetime_ms: remaining_ms.filter(|remaining_ms| *remaining_ms > 0),
             disclosures: record.disclosures_left.map(|remaining| remaining.max(1)),
             record,
+            source: (name.clone(), old.secret, old.version),
             detail: format!(
                 "recovered version {number} from the backup of {time} (entry {entry}){force_note}"
             ),
@@ -188,6 +250,20 @@ impl Operations {
             preconditions: rules.follows.precondition(name_key).into_iter().collect(),
             ..PutOptions::default()
         };
+        let (source, secret, version) = &recovery.source;
+        if source != name {
+            let mut source_call =
+                Call::begin(self, writer, Action::Get, Subject::Secret(source), deadline).await?;
+            source_call.detail = Some(format!("recovery from a backup to {}", audit_name(name)));
+            // This operation logs a read of a version without resolving it. The source may have been destroyed.
+            options
+                .before
+                .push(source_call.step(Operation::Look(MetadataRead::RepeatedReads {
+                    place: call.keyring.name_key(source),
+                    secret: *secret,
+                    version: *version,
+                })));
+        }
         if rules.obeys_store {
             options.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
         }
