@@ -64,6 +64,7 @@ fn operate_routes() -> Vec<(&'static str, Value)> {
         ("certificates/revoke", json!({"fingerprint": "ab".repeat(32)})),
         ("certificates/rotate", json!({})),
         ("mounts/removed", Value::Null),
+        ("namespaces/removed", Value::Null),
         ("devices/list", json!({})),
         ("devices/approve", json!({"device": "absent", "approved": false})),
         ("devices/delete", json!({"device": "absent"})),

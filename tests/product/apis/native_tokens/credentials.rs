@@ -19,6 +19,7 @@ async fn only_an_unlimited_root_token_creates_credentials() {
         ("keys/create-scaleway", json!({"permission": "read"}), 200),
         ("devices/approve", json!({"device": "absent"}), 404),
         ("mounts/restore", json!({"mount": "absent/"}), 404),
+        ("namespaces/restore", json!({"namespace": "absent"}), 404),
         ("seal/rekey", json!({"key_file": absent_key}), 400),
         ("seal/slots/add", json!({"name": "absent"}), 409),
         ("seal/slots/remove", json!({"name": "absent"}), 409),

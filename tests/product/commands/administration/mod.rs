@@ -38,7 +38,7 @@ impl<'a> Cli<'a> {
     }
 
     /// Has a token in addition to the certificate.
-    fn with_token(&self, token: &str) -> Self {
+    pub(super) fn with_token(&self, token: &str) -> Self {
         Self {
             cluster: self.cluster,
             certificate: self.certificate.clone(),
