@@ -7,10 +7,10 @@
 pub mod apply {
     pub use conclave_state_machine::apply::{
         AUDIT_LIMIT_BYTES_MIN, AUDIT_SEGMENTS, CHANGED_VERSIONS_MAX, CHECKED_RETENTION, CLUSTER_SETTINGS,
-        COMMAND_RESPONSE_BYTES_MAX, DESCRIPTION_BYTES_MAX, FETCH, IDENTITIES_MAX, IDENTITY_INDEX, KEY_USES,
-        NEWEST_STATE_MACHINE_VERSION, PRECONDITIONS_MAX, PruningGate, RECORDED_GAPS, SEAL_SLOTS, STEPS_MAX,
-        VERSIONS_MAX, WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES, min_version_of_command,
-        min_version_of_operation,
+        COMMAND_RESPONSE_BYTES_MAX, DESCRIPTION_BYTES_MAX, FETCH, HISTORY_NOTE_BYTES_MAX, IDENTITIES_MAX,
+        IDENTITY_INDEX, KEY_USES, NEWEST_STATE_MACHINE_VERSION, PRECONDITIONS_MAX, PruningGate,
+        RECORDED_GAPS, SEAL_SLOTS, STEPS_MAX, VERSIONS_MAX, WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES,
+        min_version_of_command, min_version_of_operation,
     };
 
     #[doc(hidden)]
@@ -38,7 +38,8 @@ pub mod audit {
 /// The backup format, its writer and its reader.
 pub mod backup {
     pub use conclave_state_machine::backup::{
-        Backup, BackupError, Contents, Header, SecretRows, extract, parse_header, verify,
+        Backup, BackupError, Contents, Header, SecretRows, SecretTable, extract, extract_all, list_secrets,
+        parse_header, verify,
     };
 
     #[doc(hidden)]
@@ -59,8 +60,8 @@ pub mod disaster_recovery {
 pub mod state {
     pub use conclave_state_machine::state::{
         AuditFilter, AuditMeta, AuditPage, AuditRetentionState, DEFAULT_AUDIT_LIMIT_BYTES, DIGEST_INTERVAL,
-        LogRename, Meta, NameKeySecrets, RestorePoint, SAVED_DIGESTS_MAX, StateView, Store, VersionCursor,
-        VersionSummary, WindowMeta,
+        HistoryLane, HistoryMeta, HistoryPosition, HistoryRange, LogRename, Meta, NameKeySecrets,
+        RestorePoint, SAVED_DIGESTS_MAX, StateView, Store, VersionCursor, VersionSummary, WindowMeta,
     };
 
     #[doc(hidden)]

@@ -9,6 +9,7 @@ mod dice;
 #[path = "../logins/github/mock.rs"]
 #[allow(dead_code)]
 mod github;
+mod history;
 mod imports;
 mod keys;
 #[path = "../logins/ldap/server.rs"]

@@ -1,7 +1,7 @@
 //! Runs many years, shrinks each distinct failure, and reports the coverage.
 
 use crate::{
-    access, databases, imports, keys,
+    access, databases, history, imports, keys,
     theme::{PlannedStep, Theme},
     year::{Failure, Year},
 };
@@ -17,6 +17,7 @@ static THEMES: LazyLock<Vec<Theme>> = LazyLock::new(|| {
     let selection = env::var("LIFECYCLE_THEME").unwrap_or_default();
     let mut themes = vec![access::theme(), keys::theme(), databases::theme()];
     themes.extend(imports::theme());
+    themes.extend(history::theme());
     themes.retain(|theme| theme.name.starts_with(&selection));
     assert!(!themes.is_empty(), "there is no theme {selection}");
     themes

@@ -241,6 +241,7 @@ async fn the_search_finds_data_that_was_not_encrypted() {
     let audit = AuditStub {
         action: Action::Put,
         identities: None,
+        history: None,
         principal: token(6),
         commitment: [8; 32],
         sealed: leaked(&format!(

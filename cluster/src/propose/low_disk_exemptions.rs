@@ -57,6 +57,7 @@ fn is_exempt_step(step: &Step) -> bool {
         | Operation::SetAuditRetention(_)
         | Operation::SetAuditAge { .. }
         | Operation::GatePruning { .. }
+        | Operation::SetHistoryLimits { .. }
         | Operation::Tick
         | Operation::AllocateRaftId => true,
         // This includes raising the state machine version, which can start a migration that needs space.
@@ -141,6 +142,7 @@ mod tests {
         AuditStub {
             action,
             identities: None,
+            history: None,
             principal: HMAC,
             commitment: [1; 32],
             sealed: ciphertext(),

@@ -16,6 +16,7 @@ pub(crate) fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
         identities: None,
+        history: None,
         principal: NameHmac([3; 16]),
         commitment: [4; 32],
         sealed: ciphertext_of(b"who"),

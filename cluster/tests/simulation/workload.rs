@@ -270,6 +270,7 @@ pub(crate) fn numbered_command(history: &History, (mut ask, action): (Ask, Actio
     let stub = AuditStub {
         action,
         identities: None,
+        history: None,
         principal: NameHmac([3; 16]),
         commitment,
         // About the size of real details, so that most seeds fill several audit segments.

@@ -6,6 +6,7 @@ use axum::http::request::Parts;
 use conclave_audit::action_name;
 use conclave_cluster::model::Action;
 use conclave_identity::{AuthzPreconditions, CallerAuthError, Identity, source_of};
+use conclave_proto::history::ChangeOptions;
 use conclave_raft::transport::log_throttle::LogThrottleByKind;
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, Caller, OperationError};
@@ -131,6 +132,8 @@ pub fn admit_with_shared_limits(
         remote: request_context.connection.remote,
         api,
         request_id: request_context.request_id.clone(),
+        // The listener has rejected malformed headers.
+        change: ChangeOptions::parse(&parts.headers).flatten().map(Arc::new),
     };
     let permit = app.operations.admit(&caller, action);
     let permit = permit.map_err(CallerAdmissionError::Limited)?;

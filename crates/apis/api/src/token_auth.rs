@@ -14,7 +14,7 @@ use conclave_service::{
     operations::{ApiKind, Caller, OperationError},
 };
 use conclave_types::{
-    name::{FullName, StorePath},
+    name::{FullName, NamespacePath, StorePath},
     plaintext::Plaintext,
 };
 use futures::future::BoxFuture;
@@ -89,6 +89,11 @@ pub trait AdmittedToken: Send + Sync {
         self.retain_usable(mounts)
     }
 
+    /// Tests whether the policies allow reading a path of Vault's API, in this node's applied state. It audits nothing.
+    fn readable_paths(&self) -> BoxFuture<'_, Result<Box<PathFilter>, OperationError>> {
+        Box::pin(async { Ok(Box::new(|_: &NamespacePath, _: &str| false) as Box<PathFilter>) })
+    }
+
     /// The token's policies and limits.
     fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>>;
 
@@ -107,6 +112,9 @@ pub struct TokenLeases<'a> {
 
 /// Removes the names that a token's policies hide from a list.
 pub type NameFilter = dyn Fn(&mut Vec<String>) + Send + Sync;
+
+/// Accepts or rejects a path in a namespace.
+pub type PathFilter = dyn Fn(&NamespacePath, &str) -> bool + Send + Sync;
 
 /// A caller who reads policies.
 pub struct PolicyReader {

@@ -31,6 +31,8 @@ pub enum RequestGuardError {
     ForwardedForInvalid,
     /// The sender of a forwarding header is not a proxy.
     ForwardedForNotAuthorized,
+    /// A header that labels the change or makes it conditional is malformed.
+    ChangeHeaderInvalid,
 }
 
 /// The results of both checks. The route decides which of them apply.
@@ -172,9 +174,10 @@ impl RequestGuardError {
         match self {
             Self::Host => StatusCode::MISDIRECTED_REQUEST,
             Self::Origin | Self::CrossSite | Self::ClosedToConsole => StatusCode::FORBIDDEN,
-            Self::ForwardedForMissing | Self::ForwardedForInvalid | Self::ForwardedForNotAuthorized => {
-                StatusCode::BAD_REQUEST
-            }
+            Self::ForwardedForMissing
+            | Self::ForwardedForInvalid
+            | Self::ForwardedForNotAuthorized
+            | Self::ChangeHeaderInvalid => StatusCode::BAD_REQUEST,
         }
     }
 
@@ -185,6 +188,10 @@ impl RequestGuardError {
             Self::Origin => "requests from this origin are not allowed (api.allowed_origins)",
             Self::CrossSite => "requests across sites are not allowed",
             Self::ClosedToConsole => "this API is closed to the web console",
+            Self::ChangeHeaderInvalid => {
+                "X-Conclave-Change must be a key of up to 64 printable ASCII characters, optionally followed by a space and a \
+                 title of up to 100; X-Conclave-If-State must be the state of a history event; neither may be repeated"
+            }
             Self::ForwardedForMissing => {
                 "the request comes from a proxy's address (proxy.addresses), but has no X-Forwarded-For header"
             }

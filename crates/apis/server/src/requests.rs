@@ -5,11 +5,12 @@ use super::{
     activity::{InFlightGuard, TrackedBody},
     forwarded_for::ForwardedFor,
     request_context::{RequestContext, RouteLabels},
-    request_guard::{GuardResults, RequestGuard},
+    request_guard::{GuardResults, RequestGuard, RequestGuardError},
     tls::Tls,
 };
 use axum::{Router, body::Body, response::Response, routing::future::RouteFuture};
 use conclave_identity::{ConnectionIdentity, IdentitySources};
+use conclave_proto::history::ChangeOptions;
 use conclave_service::metric_definitions as metrics;
 use futures::{FutureExt, future::CatchUnwind};
 use hyper::{
@@ -89,6 +90,11 @@ impl Requests {
                 connection = Arc::new(client_connection.limited_to(IdentitySources::None));
             }
             Err(error) => guard_results.host = Err(error),
+        }
+        if ChangeOptions::parse(&parts.headers).is_none() {
+            guard_results.host = guard_results
+                .host
+                .and(Err(RequestGuardError::ChangeHeaderInvalid));
         }
         let console_guard = self.guard.as_ref().filter(|_| self.serves_console);
         if console_guard.is_some_and(|guard| guard.is_from_console(&parts.uri, &parts.headers)) {

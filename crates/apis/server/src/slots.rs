@@ -131,6 +131,7 @@ mod tests {
             remote: "127.0.0.1:1".parse().unwrap(),
             api: ApiKind::Setec,
             request_id: "test".into(),
+            change: None,
         }
     }
 

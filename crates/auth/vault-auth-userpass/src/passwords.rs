@@ -169,6 +169,7 @@ mod tests {
             remote: "192.0.2.7:4711".parse().unwrap(),
             api: ApiKind::Vault,
             request_id: "r-1".into(),
+            change: None,
             decision: None,
             asked: None,
             identity: None,

@@ -113,6 +113,9 @@ pub struct AuditSearchEntry {
     /// If the entry counts earlier reads: the time of the last, in Unix milliseconds. The entry's own time is later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_read_ms: Option<u64>,
+    /// What changed in a policy, group or other configuration, such as `member ada added`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
 }
 
 /// The period that a result covers, and what is missing from it. Times are Unix milliseconds.
@@ -254,6 +257,7 @@ impl From<AuditEntry> for AuditSearchEntry {
             paths: Vec::new(),
             is_internal: false,
             last_read_ms: None,
+            summary: None,
         }
     }
 }

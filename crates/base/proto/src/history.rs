@@ -4,6 +4,7 @@
 //! dates in Unix milliseconds.
 
 use crate::{identity::AuditIdentity, store::Location};
+use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -13,6 +14,37 @@ pub const CHANGE_HEADER: &str = "x-conclave-change";
 /// The request header with the [`ConfigurationEvent::state`] that an object must still have. It applies to a write that
 /// changes that object.
 pub const IF_STATE_HEADER: &str = "x-conclave-if-state";
+
+/// What a request's headers say about its change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangeOptions {
+    pub label: Option<ChangeLabel>,
+    /// See [`IF_STATE_HEADER`].
+    pub if_state: Option<String>,
+}
+
+impl ChangeOptions {
+    /// The length of a [`ConfigurationEvent::state`]: the object's ID, and a digest of the same length.
+    pub const STATE_DIGITS: usize = 32;
+
+    /// `None` if a header is malformed or repeated, and `Some(None)` if there is none.
+    pub fn parse(headers: &HeaderMap) -> Option<Option<Self>> {
+        fn single<T>(headers: &HeaderMap, name: &str, parse: fn(&[u8]) -> Option<T>) -> Option<Option<T>> {
+            let mut values = headers.get_all(name).iter();
+            match (values.next(), values.next()) {
+                (None, _) => Some(None),
+                (Some(value), None) => parse(value.as_bytes()).map(Some),
+                (Some(_), Some(_)) => None,
+            }
+        }
+        let label = single(headers, CHANGE_HEADER, ChangeLabel::parse)?;
+        let if_state = single(headers, IF_STATE_HEADER, |state| {
+            let is_valid = state.len() == Self::STATE_DIGITS && state.iter().all(u8::is_ascii_hexdigit);
+            is_valid.then(|| String::from_utf8_lossy(state).to_ascii_lowercase())
+        })?;
+        Some((label.is_some() || if_state.is_some()).then_some(Self { label, if_state }))
+    }
+}
 
 /// What makes several requests of one caller a single change.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,9 +61,18 @@ impl ChangeLabel {
 
     /// A label with a random key. The title is cut to its limit, and other characters than printable ASCII become `?`.
     pub fn new(title: &str) -> Self {
-        let printable = |character: char| if matches!(character, ' '..='~') { character } else { '?' };
+        let printable = |character: char| {
+            if matches!(character, ' '..='~') {
+                character
+            } else {
+                '?'
+            }
+        };
         Self {
-            key: format!("{:032x}", u128::from_be_bytes(conclave_types::random::random_bytes())),
+            key: format!(
+                "{:032x}",
+                u128::from_be_bytes(conclave_types::random::random_bytes())
+            ),
             title: title.chars().take(Self::TITLE_BYTES_MAX).map(printable).collect(),
         }
     }
@@ -290,7 +331,14 @@ mod tests {
 
     #[test]
     fn a_malformed_label_is_rejected() {
-        for header in ["", " title", "key\ttitle", "kéy", &"k".repeat(65), &format!("k {}", "t".repeat(101))] {
+        for header in [
+            "",
+            " title",
+            "key\ttitle",
+            "kéy",
+            &"k".repeat(65),
+            &format!("k {}", "t".repeat(101)),
+        ] {
             assert_eq!(ChangeLabel::parse(header.as_bytes()), None, "{header:?}");
         }
     }

@@ -76,11 +76,14 @@ pub enum Table {
     AuditBlock = 29,
     /// End leaf (8) → `SegmentRecord` of an adopted audit segment. From state machine version 12.
     AuditSegment = 30,
+    /// Lane (1), state time (8), sequence number (8) → the `HistoryRecord`s of one Raft entry; 2 (1), lane (1), tag (8), state
+    /// time (8), sequence number (8) → nothing. From state machine version 15.
+    History = 31,
 }
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::Meta,
         Self::Place,
         Self::Secret,
@@ -112,6 +115,7 @@ impl Table {
         Self::AuditByIdentity,
         Self::AuditBlock,
         Self::AuditSegment,
+        Self::History,
     ];
 
     /// The column family's name.
@@ -149,6 +153,7 @@ impl Table {
             Self::AuditByIdentity => "audit_by_identity",
             Self::AuditBlock => "audit_block",
             Self::AuditSegment => "audit_segment",
+            Self::History => "history",
         }
     }
 

@@ -288,6 +288,7 @@ impl Node {
         let audit = action.map(|action| AuditStub {
             action,
             identities: None,
+            history: None,
             principal: NameHmac([3; 16]),
             commitment: [8; 32],
             sealed: self.ciphertext(RECORD_BYTES),

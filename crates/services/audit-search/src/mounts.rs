@@ -135,7 +135,7 @@ impl KnownMount {
 
 impl MountDirectory {
     /// Reads the mounts from this node's applied state.
-    pub(crate) async fn read(mounts: &Mounts, deadline: Instant) -> Result<Self, OperationError> {
+    pub async fn read(mounts: &Mounts, deadline: Instant) -> Result<Self, OperationError> {
         let mut directory = Self::default();
         directory.insert(KnownMount::of_store(StorePath::setec()));
         directory.insert(KnownMount {

@@ -137,6 +137,7 @@ impl FoundEntry {
             .repeated_reads()
             .and_then(|reads| Some(self.entry.date_of(reads.counted?.last_ms)));
         if let Some(details) = self.details() {
+            wire.summary.clone_from(&details.summary);
             let name = redact_tokens(details.name.as_deref().unwrap_or_default());
             wire.path = details
                 .store_path()

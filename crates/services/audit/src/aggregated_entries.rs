@@ -318,6 +318,7 @@ mod tests {
             remote: "192.0.2.7:4711".parse().unwrap(),
             api: ApiKind::Setec,
             request_id: "r".into(),
+            change: None,
         }
     }
 

@@ -221,6 +221,7 @@ mod tests {
                     remote: "192.0.2.7:4711".parse().unwrap(),
                     api: ApiKind::Setec,
                     request_id: "r-1".into(),
+                    change: None,
                 },
                 place: Keyring::generate().name_key(&name),
                 name,

@@ -122,6 +122,7 @@ mod tests {
             remote: (address, 4711).into(),
             api: ApiKind::Vault,
             request_id: "r".into(),
+            change: None,
         }
     }
 

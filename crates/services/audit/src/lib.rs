@@ -26,6 +26,7 @@
 //! | `vault_entries` | conversion of an entry to the format of Vault's audit devices |
 //! | `vault_paths` | the operation and path that a request to any API has in that format |
 //! | `request_entries` | which entries share a pair of lines in that format |
+//! | `history_note` | what the API layer adds to a step's history |
 //! | `redaction` | replacement of tokens in text that callers choose |
 //! | `internal_entries` | which entries are only bookkeeping |
 //! | `access` | an entry's subject, purpose and effect |
@@ -75,6 +76,7 @@ mod exported_selection;
 mod forged_records;
 #[cfg(test)]
 mod fuzz;
+pub mod history_note;
 mod incremental_tree;
 mod internal_entries;
 mod key_use;

@@ -4,7 +4,7 @@
 use super::{
     AggregatedSubjects, CertificateDetails, ForgeryEvidence, KeyUseDetails, RepeatedReadDetails,
     action_names::action_name, aggregated_subjects::SEVERAL_DETAIL, command_binding::CommandBinding,
-    compact_details, redaction::redact_tokens,
+    compact_details, history_note::NoteContent, redaction::redact_tokens,
 };
 use conclave_cluster::{
     apply::{AUDIT_SEGMENTS, CLUSTER_SETTINGS},
@@ -96,6 +96,9 @@ pub struct PlainRecord<Text = String> {
     /// What the requests of an aggregated denial were about, if that differed. Absent before state machine version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subjects: Option<Box<AggregatedSubjects>>,
+    /// What changed in a configuration record. Since state machine version 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<Text>,
 }
 
 /// The details of a new entry, before encryption.
@@ -210,6 +213,7 @@ impl<'a> NewRecord<'a> {
             request_id: (&*caller.request_id).into(),
             store: store.map(|store| store.as_str().into()),
             subjects: None,
+            summary: None,
         }
     }
 
@@ -285,10 +289,22 @@ impl<'a> NewRecord<'a> {
         self.action = Some(action_name(action.in_leaf()).into());
         self.key_use = (action == Action::Use).then(|| self.key_use.take().unwrap_or_default());
         self.operation = claim.map(|claim| claim.digest().into());
+        let mut stub = self.encrypt(encoding, keyring, action, principal);
+        // Apply knows what happens to a secret, so such a step needs a note only for its label.
+        if caller
+            .change
+            .as_ref()
+            .is_some_and(|change| change.label.is_some())
+            && state_machine_version >= CLUSTER_SETTINGS
+            && self.name.is_some()
+            && operation.changes_a_secret()
+        {
+            NoteContent::attach(&mut stub, keyring, caller, None);
+        }
         Step {
             preconditions: Vec::new(),
             operation,
-            audit: Some(self.encrypt(encoding, keyring, action, principal)),
+            audit: Some(stub),
         }
     }
 
@@ -322,6 +338,7 @@ impl<'a> NewRecord<'a> {
             commitment: details_commitment,
             sealed: ciphertext,
             identities: keyring.stub_identities(&index_keys),
+            history: None,
         }
     }
 
@@ -479,6 +496,7 @@ mod tests {
             remote: "192.0.2.7:4711".parse().unwrap(),
             api: ApiKind::Setec,
             request_id: "r-1".into(),
+            change: None,
         }
     }
 
@@ -594,7 +612,8 @@ mod tests {
                 principal: text.clone(),
                 remote: text.clone(),
                 request_id: text,
-                store: other,
+                store: other.clone(),
+                summary: other,
                 subjects: attempts.map(|_| Box::new(subjects)),
             };
             let canonical = serde_json_canonicalizer::to_vec(&record).unwrap();

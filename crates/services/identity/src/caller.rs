@@ -2,7 +2,7 @@
 
 use super::{AuthzPreconditions, Decision, source_of};
 use conclave_pki::NodeName;
-use conclave_proto::{audit_entry::AuditedVaultRequest, identity::AuditIdentity};
+use conclave_proto::{audit_entry::AuditedVaultRequest, history::ChangeOptions, identity::AuditIdentity};
 use conclave_types::{
     grants::{Grants, Principal, PrincipalKind},
     random::random_bytes,
@@ -39,6 +39,8 @@ pub struct Caller {
     pub api: ApiKind,
     /// The unique ID of the request. It appears in the audit entry and in the response.
     pub request_id: Arc<str>,
+    /// What the request's headers say about its change, if anything.
+    pub change: Option<Arc<ChangeOptions>>,
 }
 
 impl Caller {
@@ -84,6 +86,7 @@ impl Caller {
             remote,
             api: ApiKind::Conclave,
             request_id: format!("{:032x}", u128::from_be_bytes(random_bytes())).into(),
+            change: None,
         }
     }
 

@@ -36,6 +36,8 @@ pub enum Kind {
     SigningKey = 6,
     /// A version of a secrets engine's key. It is stored like a value, but cannot be decrypted as one.
     KeyMaterial = 7,
+    /// The content of a history note.
+    HistoryNote = 8,
 }
 
 /// The context that a ciphertext is bound to, in addition to the value ID and key term stored with it.

@@ -13,7 +13,7 @@ use crate::{
 };
 use conclave_api::{
     AppState,
-    token_auth::{AdmittedToken, PolicyReader, SecretAccess, TokenLeases, TokenScope},
+    token_auth::{AdmittedToken, PathFilter, PolicyReader, SecretAccess, TokenLeases, TokenScope},
 };
 use conclave_cluster::model::Action;
 use conclave_identity::{AuthzPreconditions, PreconditionGranularity};
@@ -25,7 +25,7 @@ use conclave_service::{
 };
 use conclave_types::{
     grants::{Action as Right, Grants},
-    name::{FullName, StorePath},
+    name::{FullName, NamespacePath, StorePath},
 };
 use conclave_vault_policy::{Acl, Operation};
 use futures::future::BoxFuture;
@@ -118,6 +118,28 @@ impl AdmittedToken for NativeToken {
         mounts: &'a mut Vec<Arc<LocatedMount>>,
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(self.retain_mounts(mounts, policies::knows_mount))
+    }
+
+    fn readable_paths(&self) -> BoxFuture<'_, Result<Box<PathFilter>, OperationError>> {
+        Box::pin(async move {
+            let (app, granularity) = (&self.app, PreconditionGranularity::Namespaces);
+            let acl = match &self.presented_token {
+                None => Arc::new(Acl::root(&NamespacePath::root())),
+                Some(PresentedToken { token, namespace, .. }) => {
+                    let acl =
+                        policies::acl_for_token(app, namespace, &token.content, granularity, app.deadline());
+                    acl.await?.0
+                }
+            };
+            let is_readable = move |namespace: &NamespacePath, path: &str| {
+                let capabilities = acl.capabilities(namespace, path);
+                let has = |capability: &str| capabilities.contains(&capability);
+                // Of the paths that have a history, only those of auth mounts need `sudo`.
+                let has_sudo = has("sudo") || !path.starts_with("sys/auth/");
+                has("root") || has("read") && has_sudo && !acl.restricts_parameters(namespace, path)
+            };
+            Ok(Box::new(is_readable) as Box<PathFilter>)
+        })
     }
 
     fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>> {

@@ -199,11 +199,12 @@ fn version(entry: &AuditEntry) -> String {
     version.map(|version| version.to_string()).unwrap_or_default()
 }
 
-/// The detail, and the paths that an aggregated entry names.
+/// The detail, with the summary of a change or the paths that an aggregated entry names.
 fn detail_with_paths(search_entry: &AuditSearchEntry) -> String {
-    match search_entry.paths.as_slice() {
-        [] => detail(&search_entry.entry),
-        paths => format!("{}: {}", detail(&search_entry.entry), paths.join(", ")),
+    match (search_entry.paths.as_slice(), &search_entry.summary) {
+        ([], None) => detail(&search_entry.entry),
+        ([], Some(summary)) => format!("{}: {summary}", detail(&search_entry.entry)),
+        (paths, _) => format!("{}: {}", detail(&search_entry.entry), paths.join(", ")),
     }
 }
 

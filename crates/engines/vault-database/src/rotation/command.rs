@@ -105,10 +105,10 @@ impl<'a> Command<'a> {
         let view = self.view();
         let mut draft = self.operations.registry().draft(&view, &self.keyring);
         let output = change(&mut draft)?;
-        for step in draft.plan()?.steps {
-            self.push(Subject::Other(&step.what), step.action, None, step.operation)
-                .preconditions = step.preconditions;
-        }
+        let steps = self
+            .operations
+            .steps_of_plan(self.caller, &self.keyring, draft.plan()?)?;
+        self.steps.extend(steps);
         Ok(output)
     }
 

@@ -76,6 +76,7 @@ pub(super) fn allowed_actions(operation: &Operation) -> &'static [Action] {
         | Operation::Tick
         | Operation::MapPlaces
         | Operation::GatePruning { .. }
+        | Operation::SetHistoryLimits { .. }
         | Operation::Refuse(_) => &[Operate],
     }
 }

@@ -3,6 +3,7 @@
 
 use super::{
     audit_log::{self, AUDIT_LIMIT_BYTES_MIN},
+    history,
     machine::{Machine, StepError},
     pruning_gate,
     state_machine_versions::{AUDIT_AGE, AUDIT_TREE, CLUSTER_SETTINGS, FETCH, IDENTITY_INDEX, KEY_USES},
@@ -52,7 +53,10 @@ pub fn min_version_of_command(command: &Command) -> u32 {
     let steps = command.guards.iter().chain(&command.steps);
     let first_rules = steps.map(|step| {
         let preconditions = step.preconditions.iter().map(min_version_of_precondition);
-        let action_versions = step.audit.iter().map(|stub| min_version_of_action(stub.action));
+        let action_versions = step.audit.iter().map(|stub| match stub.history {
+            Some(_) => CLUSTER_SETTINGS,
+            None => min_version_of_action(stub.action),
+        });
         let min_versions = preconditions.chain(action_versions);
         min_versions.fold(min_version_of_operation(&step.operation), u32::max)
     });
@@ -132,7 +136,7 @@ pub fn min_version_of_operation(operation: &Operation) -> u32 {
         Operation::Look(MetadataRead::KeyUses { .. } | MetadataRead::RepeatedReads { .. }) => KEY_USES,
         Operation::CorrectTime { .. } => CLUSTER_SETTINGS,
         Operation::KeepRoots => AUDIT_TREE,
-        Operation::GatePruning { .. } => CLUSTER_SETTINGS,
+        Operation::GatePruning { .. } | Operation::SetHistoryLimits { .. } => CLUSTER_SETTINGS,
         Operation::SetAuditAge { .. }
         | Operation::NoteArchived { .. }
         | Operation::SetAuditRetention(AuditRetention {
@@ -191,6 +195,9 @@ pub(super) fn raise_state_machine_version(
     machine.meta.rules_version = version;
     if version == AUDIT_TREE {
         tree::begin(machine)?;
+    }
+    if version == CLUSTER_SETTINGS {
+        history::begin(machine);
     }
     if version == IDENTITY_INDEX {
         // Audit entries from before the index can have the current time.

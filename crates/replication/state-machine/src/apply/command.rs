@@ -4,7 +4,7 @@
 use super::{
     action, audit_log,
     audit_target::AuditTarget,
-    calendar, cluster, fetch, leases,
+    calendar, cluster, fetch, history, leases,
     machine::{Machine, StepError},
     metadata_read, precondition, pruning_gate, put, reencrypt,
     rejection::{malformed, outcome_kind},
@@ -29,6 +29,8 @@ pub const PRECONDITIONS_MAX: usize = 64;
 pub const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of identities that one audit entry is indexed by.
 pub const IDENTITIES_MAX: usize = 64;
+/// Maximum size of the content of one history note.
+pub const HISTORY_NOTE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Maximum size of the encrypted details of one audit entry.
 const AUDIT_STUB_BYTES_MAX: usize = 256 * 1024;
 
@@ -149,7 +151,12 @@ fn execute_step(
     // With several steps, the value counts towards the response size limit, so every node must read it.
     let is_alone = command.guards.len() + command.steps.len() == 1;
     let value_is_needed = machine.is_answered || !is_alone;
-    execute_operation(machine, command, step, value_is_needed, subject)
+    let before = history::before_step(machine, step, subject)?;
+    let result = execute_operation(machine, command, step, value_is_needed, subject)?;
+    if let Some(before) = before {
+        history::record(machine, step, subject, before, &result)?;
+    }
+    Ok(result)
 }
 
 fn execute_operation(
@@ -247,6 +254,9 @@ fn execute_operation(
         Operation::Revoke { lease, release } => leases::revoke(machine, *lease, *release),
         Operation::CorrectTime { at_revision, change } => calendar::correct(machine, *at_revision, *change),
         Operation::GatePruning { before } => pruning_gate::set(machine, *before),
+        Operation::SetHistoryLimits { keep_ms, limit_bytes } => {
+            history::set_limits(machine, *keep_ms, *limit_bytes)
+        }
         Operation::Tick => Ok(StepResult::Done),
         Operation::MapPlaces => Ok(tree::request_map_update(machine)),
         Operation::KeepRoots => Ok(tree::request_roots(machine, command)),
@@ -306,6 +316,12 @@ fn exceeded_limit(command: &Command) -> Option<&'static str> {
         stub.is_some_and(|stub| stub.sealed.ciphertext.len() > AUDIT_STUB_BYTES_MAX)
     }) {
         return Some("an audit record is too large");
+    }
+    if all_steps().any(|step| {
+        let note = step.audit.as_ref().and_then(|stub| stub.history.as_ref());
+        note.is_some_and(|note| note.content.ciphertext.len() > HISTORY_NOTE_BYTES_MAX)
+    }) {
+        return Some("a history note is too large");
     }
     if all_steps().any(|step| {
         let identities = step.audit.as_ref().and_then(|stub| stub.identities.as_ref());

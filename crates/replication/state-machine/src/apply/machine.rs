@@ -1,7 +1,7 @@
 //! `Machine`, the context of every operation: typed access to the records, and rollback when a step is
 //! rejected.
 
-use super::{audit_blocks::PendingBlock, inline_secret::LastReadCache};
+use super::{audit_blocks::PendingBlock, history::PendingHistory, inline_secret::LastReadCache};
 use crate::{
     audit::{HASH_BYTES, PendingIdentities},
     command::StepRejection,
@@ -39,6 +39,7 @@ pub(super) struct Machine<'m, 'd> {
     /// Values whose deletion this entry scheduled.
     pub(super) deferred_deletes: Vec<DeferredDelete>,
     pub(super) growth: PendingTreeUpdates,
+    pub(super) history: PendingHistory,
     /// Number of calls of [`Self::attempt`] in progress.
     pub(super) open_attempts: u32,
 }
@@ -109,6 +110,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             outcomes: NewOutcomes::default(),
             deferred_deletes: Vec::new(),
             growth: PendingTreeUpdates::default(),
+            history: PendingHistory::default(),
             open_attempts: 0,
         }
     }
@@ -124,7 +126,7 @@ impl<'m, 'd> Machine<'m, 'd> {
         operation: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
         let (meta, growth) = (*self.meta, (self.growth.keep_roots, self.growth.map_portions));
-        let deferred_count = self.deferred_deletes.len();
+        let (deferred_count, history_count) = (self.deferred_deletes.len(), self.history.records.len());
         self.rows.begin_attempt();
         self.open_attempts += 1;
         let result = operation(self);
@@ -136,6 +138,7 @@ impl<'m, 'd> Machine<'m, 'd> {
                 self.last_read = LastReadCache::default();
                 *self.meta = meta;
                 self.deferred_deletes.truncate(deferred_count);
+                self.history.records.truncate(history_count);
                 (self.growth.keep_roots, self.growth.map_portions) = growth;
             }
         }

@@ -28,6 +28,7 @@
 //! | `leases` | grants, redeems, renews and revokes leases |
 //! | `ended_leases` | expires and deletes leases |
 //! | `restore_leases` | removes the leases that do not survive a restore or recovery |
+//! | `history` | records what each step changed |
 //! | `reencrypt` | replaces ciphertexts after a key rotation |
 //! | `cluster` | Raft IDs, the state machine version and audit retention |
 //! | `calendar` | corrections of the cluster's time |
@@ -58,6 +59,7 @@ mod command;
 mod deferred_delete;
 mod ended_leases;
 mod fetch;
+mod history;
 mod inline_secret;
 mod leases;
 mod legacy_map;
@@ -92,7 +94,9 @@ pub use audit_log::AUDIT_LIMIT_BYTES_MIN;
 pub(crate) use audit_pruning::{oldest_block_index, oldest_expiring_block};
 pub(crate) use audit_segments::segments_due_ms;
 pub use cluster::{min_version_of_command, min_version_of_operation};
-pub use command::{DESCRIPTION_BYTES_MAX, IDENTITIES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
+pub use command::{
+    DESCRIPTION_BYTES_MAX, HISTORY_NOTE_BYTES_MAX, IDENTITIES_MAX, PRECONDITIONS_MAX, STEPS_MAX,
+};
 pub use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
 pub use pruning_gate::PruningGate;
 pub use response_limits::COMMAND_RESPONSE_BYTES_MAX;
@@ -244,6 +248,7 @@ fn apply_proposals(
     retry_window::write_outcomes(machine);
     deferred_delete::write_scheduled(machine);
     ended_leases::expire(machine)?;
+    history::end_entry(machine)?;
     audit_log::write_identity_index(machine);
     let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
     audit_pruning::prune(machine, recorded_bytes)?;

@@ -55,5 +55,5 @@ pub const RECORDED_GAPS: u32 = 13;
 pub const KEY_USES: u32 = 14;
 
 /// From this version, the API layer may store the cluster's settings, and other fields that builds of version 14 would drop or
-/// ignore. A step can require that a store is unused, and the time can be corrected.
+/// ignore. A step can require that a store is unused, the time can be corrected, and changes have a history.
 pub const CLUSTER_SETTINGS: u32 = 15;

@@ -94,6 +94,7 @@ fn internal_stub() -> AuditStub {
         commitment: [0; 32],
         sealed: Ciphertext::nothing(),
         identities: Some(Vec::new()),
+        history: None,
     }
 }
 
@@ -138,6 +139,7 @@ fn may_run_unaudited(
         Operation::Restore { .. }
         | Operation::Move { .. }
         | Operation::NoteArchived { .. }
+        | Operation::SetHistoryLimits { .. }
         | Operation::CorrectTime { .. } => false,
         Operation::Look(
             MetadataRead::Other

@@ -93,7 +93,10 @@ pub(super) fn change(
     let mut unchanged_outcome = OutcomeKind::NotFound;
     for &number in versions {
         match change_one(machine, (id, &mut secret), number, change, policy.destroyed) {
-            Ok(true) => changed_count += 1,
+            Ok(true) => {
+                changed_count += 1;
+                machine.history.changed_versions.push(number);
+            }
             Ok(false) => unchanged_outcome = OutcomeKind::Refused,
             Err(StepError::Refused(rejection)) if !policy.unfit => {
                 if outcome_kind(&rejection, machine.meta.rules_version) == OutcomeKind::Refused {

@@ -13,6 +13,7 @@
 //! | `version_terms` | the cache with which a put destroys an old version without reading it |
 //! | `version_summaries` | bulk reads of versions, for listings and background scans |
 //! | `calendar` | the corrections of the cluster's time |
+//! | `history` | the rows of history |
 //! | `leases` | lease lookups and validity |
 //! | `next_expiry` | when the next time-driven maintenance is due |
 //! | `name_keys` | reads of name keys: their secrets, audit chains and proofs |
@@ -25,6 +26,7 @@ mod caches;
 mod calendar;
 mod deferred_delete_index;
 mod headroom;
+mod history;
 mod inline_secret;
 mod leases;
 mod name_keys;
@@ -48,6 +50,7 @@ pub use crate::audit::{AuditFilter, AuditPage};
 pub use audit_files::REPAIR_REMEDY;
 pub use digest::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX, ScannedDigest};
 pub use generation::copy_checkpoint;
+pub use history::{HistoryLane, HistoryLaneMeta, HistoryMeta, HistoryPosition, HistoryRange};
 pub use meta::{
     AuditMeta, AuditRetentionState, DEFAULT_AUDIT_LIMIT_BYTES, JoinTimes, LogRename, Meta, RestorePoint,
     WindowMeta,
@@ -66,6 +69,7 @@ pub(crate) use database::Cursor;
 pub(crate) use database::ROWS_READ_BY_THREAD;
 pub(crate) use digest::Digest;
 pub(crate) use generation::copy;
+pub(crate) use history::{HISTORY_KEY, history_meta};
 #[cfg(test)]
 pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
 pub(crate) use inline_secret::{InlineSecret, NameKeyRow, inline_location};

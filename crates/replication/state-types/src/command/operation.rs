@@ -285,6 +285,11 @@ pub enum Operation {
     /// Lets `prune-archived` prune once, up to the Raft entry with index `before`, and then wait for the next such step. With
     /// `None` it no longer waits. Since version 15.
     GatePruning { before: Option<u64> },
+    /// Changes the [limits of history](crate::model::HistoryLimits); `None` leaves one unchanged. Since version 15.
+    SetHistoryLimits {
+        keep_ms: Option<u64>,
+        limit_bytes: Option<u64>,
+    },
 }
 
 /// A change of the cluster's time.
@@ -389,6 +394,7 @@ impl Operation {
             | Self::KeepRoots
             | Self::MapPlaces
             | Self::GatePruning { .. }
+            | Self::SetHistoryLimits { .. }
             | Self::Grant(_)
             | Self::Redeem { .. }
             | Self::Renew { .. }
@@ -440,6 +446,7 @@ impl Operation {
             | Self::NoteArchived { .. }
             | Self::MapPlaces
             | Self::GatePruning { .. }
+            | Self::SetHistoryLimits { .. }
             | Self::Grant(_)
             | Self::Redeem { .. }
             | Self::Renew { .. }

@@ -1,7 +1,7 @@
-//! The encoding of a step's audit stub: a tag byte, the stub, and its identities if it has the list.
+//! The encoding of a step's audit stub: a tag byte, the stub, and its identities and history note if it has them.
 //!
 //! Tags 0 and 1 are the encoding of an `Option`, so a stub without the list has the same bytes in every state
-//! machine version. Builds before version 10 cannot decode tag 2.
+//! machine version. Builds before version 10 cannot decode tag 2, and those before version 15 tag 3.
 
 use crate::model::AuditStub;
 use serde::{
@@ -13,12 +13,16 @@ use std::fmt;
 const ABSENT: u8 = 0;
 const PLAIN: u8 = 1;
 const WITH_IDENTITIES: u8 = 2;
+const WITH_HISTORY: u8 = 3;
 
 pub(super) fn serialize<S: Serializer>(stub: &Option<AuditStub>, serializer: S) -> Result<S::Ok, S::Error> {
-    match stub.as_ref().map(|stub| (stub, &stub.identities)) {
+    match stub.as_ref().map(|stub| (stub, &stub.identities, &stub.history)) {
         None => (ABSENT,).serialize(serializer),
-        Some((stub, None)) => (PLAIN, stub).serialize(serializer),
-        Some((stub, Some(identities))) => (WITH_IDENTITIES, stub, identities).serialize(serializer),
+        Some((stub, None, None)) => (PLAIN, stub).serialize(serializer),
+        Some((stub, Some(identities), None)) => (WITH_IDENTITIES, stub, identities).serialize(serializer),
+        Some((stub, identities, Some(note))) => {
+            (WITH_HISTORY, stub, (identities, note)).serialize(serializer)
+        }
     }
 }
 
@@ -39,15 +43,17 @@ impl<'de> Visitor<'de> for StubVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Self::Value, A::Error> {
         let malformed_error = || A::Error::custom("the audit stub is malformed");
-        let has_identities = match parts.next_element::<u8>()? {
+        let tag = match parts.next_element::<u8>()? {
             Some(ABSENT) => return Ok(None),
-            Some(PLAIN) => false,
-            Some(WITH_IDENTITIES) => true,
+            Some(tag @ (PLAIN | WITH_IDENTITIES | WITH_HISTORY)) => tag,
             _ => return Err(malformed_error()),
         };
         let mut stub: AuditStub = parts.next_element()?.ok_or_else(malformed_error)?;
-        if has_identities {
+        if tag == WITH_IDENTITIES {
             stub.identities = Some(parts.next_element()?.ok_or_else(malformed_error)?);
+        } else if tag == WITH_HISTORY {
+            let (identities, note) = parts.next_element()?.ok_or_else(malformed_error)?;
+            (stub.identities, stub.history) = (identities, Some(note));
         }
         Ok(Some(stub))
     }

@@ -1,7 +1,7 @@
 //! Audit entries as the state machine stores them: the fields that apply needs in plaintext, and the caller's
 //! details encrypted (rule 13).
 
-use super::{Ciphertext, LeaseId, NameHmac, NameKey, SecretId, Version};
+use super::{Ciphertext, HistoryNote, LeaseId, NameHmac, NameKey, SecretId, Version};
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 
@@ -124,6 +124,9 @@ pub struct AuditStub {
     /// version 10. It is encoded as part of the step.
     #[serde(skip)]
     pub identities: Option<Vec<NameHmac>>,
+    /// Stored in the step's history, not in its audit entry. It is encoded as part of the step. Since state machine version 15.
+    #[serde(skip)]
+    pub history: Option<Box<HistoryNote>>,
 }
 
 /// The key of an audit entry: the position of its step in the Raft log. Keys are unique and in chronological

@@ -3,6 +3,7 @@
 mod audit_record;
 mod calendar;
 mod ciphertext;
+mod history;
 mod identifiers;
 mod lease;
 mod name_key_record;
@@ -13,6 +14,7 @@ mod version;
 pub use audit_record::{Action, AuditKey, AuditRecord, AuditStub, OutcomeKind};
 pub use calendar::{Calendar, CalendarChange, TimeCorrection};
 pub use ciphertext::{Ciphertext, ValueDigest};
+pub use history::{HistoryLimits, HistoryNote, HistoryRecord, HistoryTag, SecretChange, SecretChangeKind};
 pub use identifiers::{LeaseId, NameHmac, NameKey, ProposalId, SecretId, ValueId, Version};
 pub use lease::{LeaseRecord, LeaseState};
 pub use name_key_record::{NameKeyRecord, Tombstone};

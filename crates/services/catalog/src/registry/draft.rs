@@ -1,7 +1,7 @@
 //! Optimistic transactions on registry records. A draft becomes one atomic command.
 
 use super::{
-    Record, Records, Registry, RegistryError,
+    CorruptRecordError, HistoryView, Record, RecordChange, Records, Registry, RegistryError,
     record::DecryptedRecord,
     stored::{self, Layout, StoredRecord},
 };
@@ -47,6 +47,8 @@ pub struct DraftStep {
 #[derive(Default)]
 pub struct Plan {
     pub steps: Vec<DraftStep>,
+    /// What the steps change for history, by their position.
+    pub changes: BTreeMap<usize, RecordChange>,
     /// The namespaces that gain in-memory records.
     pub grows: BTreeSet<NamespacePath>,
     /// A namespace whose records the command depends on as a whole and also changes. Two such commands conflict.
@@ -61,6 +63,9 @@ struct Target {
     are_many: bool,
     stored_record: Option<StoredRecord>,
     next: PendingChange,
+    view_of: fn(&DecryptedRecord) -> Result<Option<HistoryView>, CorruptRecordError>,
+    built_in_view: fn(&DecryptedRecord) -> Option<HistoryView>,
+    member_name: fn(&Draft<'_>, &NamespacePath, &str, &str) -> Option<String>,
 }
 
 enum PendingChange {
@@ -106,6 +111,19 @@ impl<'a> Draft<'a> {
             PendingChange::Record(record) => Some(record.as_record()?),
             PendingChange::Nothing => None,
         })
+    }
+
+    /// Returns a record as it was before this draft, or else as this draft creates it. The command does not depend on it.
+    pub fn peek<R: Record>(&self, namespace: &NamespacePath, name: &str) -> Option<Arc<R>> {
+        let layout = Layout::of::<R>(self.keyring, namespace);
+        let name_key = layout.name_key(R::KIND, name);
+        if let Some(stored_record) = StoredRecord::find(self.view, layout, name_key, |_| None).ok()? {
+            return stored_record.record().ok();
+        }
+        match &self.targets.get(&(name_key.store, name_key.name))?.next {
+            PendingChange::Record(record) => record.as_record().ok(),
+            PendingChange::Same | PendingChange::Nothing => None,
+        }
     }
 
     /// Returns all in-memory records of a namespace, without this draft's changes.
@@ -194,7 +212,12 @@ impl<'a> Draft<'a> {
         let mut plan = Plan::default();
         let (mut read_preconditions, mut counters, mut noop_delete) = (Vec::new(), BTreeSet::new(), None);
         read_preconditions.extend(self.read.values().map(|records| records.unchanged()));
-        for target in self.targets.into_values() {
+        let changes: Vec<_> = self
+            .targets
+            .values()
+            .map(|target| self.change_of(target))
+            .collect();
+        for (target, change) in self.targets.into_values().zip(changes) {
             let precondition = stored::unchanged(target.name_key, target.stored_record.as_ref());
             let (action, operation) = match &target.next {
                 PendingChange::Same => {
@@ -239,6 +262,8 @@ impl<'a> Draft<'a> {
             if !target.are_many {
                 counters.insert(target.name_key.store);
             }
+            plan.changes
+                .extend(change.map(|change| (plan.steps.len(), change)));
             plan.steps.push(step);
         }
         let is_changed =
@@ -267,6 +292,27 @@ impl<'a> Draft<'a> {
         Ok(plan)
     }
 
+    /// `None` if history does not see the target change.
+    fn change_of(&self, target: &Target) -> Option<RecordChange> {
+        let after = match &target.next {
+            PendingChange::Same => return None,
+            PendingChange::Record(record) => (target.view_of)(record).ok()?,
+            PendingChange::Nothing => None,
+        };
+        let before = match target.stored_record.as_ref().map(|record| &record.content) {
+            None => Some(match &target.next {
+                PendingChange::Record(record) => (target.built_in_view)(record),
+                PendingChange::Same | PendingChange::Nothing => None,
+            }),
+            Some(content) => content
+                .as_ref()
+                .ok()
+                .and_then(|record| (target.view_of)(record).ok()),
+        };
+        let member_name = |field: &str, id: &str| (target.member_name)(self, &target.namespace, field, id);
+        RecordChange::new(&target.namespace, target.name_key, before, after, &member_name)
+    }
+
     fn target<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> io::Result<&mut Target> {
         let layout = Layout::of::<R>(self.keyring, namespace);
         let name_key = layout.name_key(R::KIND, name);
@@ -280,6 +326,9 @@ impl<'a> Draft<'a> {
                 are_many: R::ARE_MANY,
                 stored_record,
                 next: PendingChange::Same,
+                view_of: |record| Ok(record.as_record::<R>()?.history_view(&record.name)),
+                built_in_view: |record| record.as_record::<R>().ok()?.built_in_view(&record.name),
+                member_name: R::member_name,
             };
             self.targets.insert(key, target);
         }

@@ -1,6 +1,7 @@
-//! What history may know about a registry record.
+//! What history may know about a registry record, and how a draft changes that.
 
-use conclave_types::plaintext;
+use conclave_cluster::model::{HistoryTag, NameKey};
+use conclave_types::{name::NamespacePath, plaintext};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ pub struct HistoryView {
     /// Lists of IDs that can be long, by field. History stores only what was added and removed.
     pub members: BTreeMap<&'static str, BTreeSet<String>>,
     /// Compared in memory, and never stored.
-    pub(super) secrets: BTreeMap<&'static str, Zeroizing<Vec<u8>>>,
+    secrets: BTreeMap<&'static str, Zeroizing<Vec<u8>>>,
 }
 
 impl HistoryView {
@@ -59,5 +60,79 @@ impl HistoryView {
         self.fields.remove(field);
         self.secrets.insert(field, plaintext::json(secret));
         self
+    }
+}
+
+/// A record's view before and after a draft. They differ.
+pub struct RecordChange {
+    /// The storage path of the record's namespace.
+    pub namespace: NamespacePath,
+    pub object: HistoryTag,
+    /// `None` if the record did not exist, or is corrupt.
+    pub before: Option<HistoryView>,
+    pub was_corrupt: bool,
+    pub after: Option<HistoryView>,
+    /// By field, if there are any.
+    pub members: BTreeMap<&'static str, MemberChanges>,
+    /// The secrets that differ.
+    pub secret_fields: BTreeSet<&'static str>,
+}
+
+/// IDs, and their names.
+pub struct MemberChanges {
+    pub added: BTreeMap<String, String>,
+    pub removed: BTreeMap<String, String>,
+}
+
+impl RecordChange {
+    /// Each name costs a lookup. Further members are named by their IDs.
+    const NAMED_MEMBERS_MAX: usize = 1_000;
+
+    /// Compares two views. `before` is `None` if the stored record is corrupt.
+    pub(super) fn new(
+        namespace: &NamespacePath,
+        name_key: NameKey,
+        before: Option<Option<HistoryView>>,
+        after: Option<HistoryView>,
+        member_name: &dyn Fn(&str, &str) -> Option<String>,
+    ) -> Option<Self> {
+        let (was_corrupt, before) = (before.is_none(), before.flatten());
+        if before == after {
+            return None;
+        }
+        let views = || before.iter().chain(&after);
+        let only_in = |field: &str, lhs: &Option<HistoryView>, rhs: &Option<HistoryView>| {
+            let [lhs, rhs] = [lhs, rhs].map(|view| view.as_ref()?.members.get(field));
+            let ids = lhs
+                .into_iter()
+                .flatten()
+                .filter(|id| rhs.is_none_or(|rhs| !rhs.contains(*id)));
+            let named = ids.enumerate().map(|(position, id)| {
+                let name = (position < Self::NAMED_MEMBERS_MAX).then(|| member_name(field, id));
+                (id.clone(), name.flatten().unwrap_or_else(|| id.clone()))
+            });
+            named.collect::<BTreeMap<_, _>>()
+        };
+        let member_fields: BTreeSet<_> = views().flat_map(|view| view.members.keys().copied()).collect();
+        let members = member_fields.into_iter().filter_map(|field| {
+            let (added, removed) = (only_in(field, &after, &before), only_in(field, &before, &after));
+            (!added.is_empty() || !removed.is_empty()).then_some((field, MemberChanges { added, removed }))
+        });
+        let secret_fields = views()
+            .flat_map(|view| view.secrets.keys().copied())
+            .filter(|field| {
+                let [before, after] = [&before, &after].map(|view| view.as_ref()?.secrets.get(field));
+                before != after
+            });
+        Some(Self {
+            namespace: namespace.clone(),
+            // The first bytes can be the same for all records of a kind.
+            object: HistoryTag(*name_key.name.0.last_chunk()?),
+            members: members.collect(),
+            secret_fields: secret_fields.collect(),
+            before,
+            was_corrupt,
+            after,
+        })
     }
 }

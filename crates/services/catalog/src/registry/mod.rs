@@ -40,7 +40,7 @@ mod stored;
 pub use computed::ComputedCache;
 pub use draft::{Draft, DraftStep};
 pub use draft::{Plan, audit_description};
-pub use history_view::HistoryView;
+pub use history_view::{HistoryView, MemberChanges, RecordChange};
 pub use lookup::{Page, RecordLookup};
 pub use offline::stored_records;
 pub use record::{CorruptRecordError, Record};

@@ -31,8 +31,18 @@ pub trait Record: Sized + Send + Sync + 'static {
         None
     }
 
+    /// The view of what this record replaces when it is first stored, such as a built-in policy.
+    fn built_in_view(&self, _name: &str) -> Option<HistoryView> {
+        None
+    }
+
     /// The name of a member in [`HistoryView::members`], usually from [`Draft::peek`].
-    fn member_name(_draft: &Draft<'_>, _namespace: &NamespacePath, _field: &str, _id: &str) -> Option<String> {
+    fn member_name(
+        _draft: &Draft<'_>,
+        _namespace: &NamespacePath,
+        _field: &str,
+        _id: &str,
+    ) -> Option<String> {
         None
     }
 

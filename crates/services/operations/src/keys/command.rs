@@ -55,11 +55,8 @@ pub(super) fn record_steps(
         Some(record) => draft.put(&name.namespace, &record_name(name), record)?,
         None => draft.delete::<KeyRecord>(&name.namespace, &record_name(name))?,
     }
-    let steps = draft.plan()?.steps.into_iter().map(|step| Step {
-        preconditions: step.preconditions,
-        ..call.step_about(Subject::Other(&step.what), step.action, step.operation)
-    });
-    Ok(steps.collect())
+    call.operations
+        .steps_of_plan(call.caller, &call.keyring, draft.plan()?)
 }
 
 /// Proposes steps on a precondition, and returns their results. Fails with `Changing` if they were built from outdated

@@ -14,6 +14,7 @@ mod call;
 mod change;
 mod decrypt;
 mod engine_commands;
+pub mod history;
 mod list;
 mod operate;
 mod overview;
@@ -41,8 +42,8 @@ pub use batch_read::{BatchError, BatchRead, WantedVersion};
 pub use call::{Call, single_step_result};
 pub(crate) use call::{LogPosition, unexpected_response};
 pub use change::{
-    Change, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE, USER_DELETION,
-    VersionConfiguration, VersionSelection,
+    Change, CheckedChange, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE,
+    USER_DELETION, VersionConfiguration, VersionSelection, state_of,
 };
 pub use conclave_catalog::{
     index::{

@@ -12,7 +12,7 @@ use conclave_catalog::registry::{
 };
 use conclave_cluster::{
     apply::FETCH,
-    command::{MetadataRead, Outcome, Step, StepRejection},
+    command::{MetadataRead, Outcome, StepRejection},
     model::Action,
     state::StateView,
 };
@@ -133,19 +133,15 @@ impl Operations {
                     (plan, _) = self.draft(&view, &call.keyring, change);
                 }
                 drop(view);
-                let Plan {
-                    steps,
-                    grows,
-                    exclusive_in,
-                } = plan?;
-                if steps.is_empty() {
+                let plan = plan?;
+                if plan.steps.is_empty() {
                     // No command follows that would check the caller's authorization.
                     call.read_barrier().await?;
                     return Ok(());
                 }
                 // Of several such commands only one could succeed, so they are proposed one after the other.
                 if namespace_guard.is_none()
-                    && let Some(namespace) = &exclusive_in
+                    && let Some(namespace) = &plan.exclusive_in
                 {
                     namespace_guard = self.namespace_changes.try_lock_subject(namespace.as_str());
                     if namespace_guard.is_none() {
@@ -157,15 +153,12 @@ impl Operations {
                         continue;
                     }
                 }
-                for namespace in &grows {
+                for namespace in &plan.grows {
                     self.check_record_limit(namespace, deadline).await?;
                 }
-                let is_in_vain = steps.len() == 1 && steps[0].action == Action::Delete;
-                let steps = steps.into_iter().map(|step| Step {
-                    preconditions: step.preconditions,
-                    ..call.step_about(Subject::Other(&step.what), step.action, step.operation)
-                });
-                let response = call.propose_steps(steps.collect()).await?;
+                let is_in_vain = plan.steps.len() == 1 && plan.steps[0].action == Action::Delete;
+                let steps = self.steps_of_plan(caller, &call.keyring, plan)?;
+                let response = call.propose_steps(steps).await?;
                 let applied = LogPosition::from(&response);
                 match response.outcome {
                     // Wait, so that this node's next request sees the change.

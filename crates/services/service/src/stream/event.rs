@@ -39,6 +39,8 @@ struct AuditEventData<'e> {
     identity: Option<&'e AuditIdentity>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_internal: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<&'e str>,
 }
 
 /// The audit event for an entry.
@@ -57,6 +59,7 @@ pub(super) fn render_audit_event(
             event: AuditEvent { leaf, record },
             identity: plain_record.and_then(|plain_record| plain_record.identity.as_deref()),
             is_internal: entry.is_internal(),
+            summary: plain_record.and_then(|plain_record| plain_record.summary.as_deref()),
         },
     );
     event.subject = event.data.event.record.secret.clone();

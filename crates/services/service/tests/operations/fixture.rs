@@ -164,6 +164,7 @@ pub(crate) fn caller(principal: &str, rules: serde_json::Value) -> Caller {
         remote: "192.0.2.7:4711".parse().unwrap(),
         api: ApiKind::Setec,
         request_id: "r-1".into(),
+        change: None,
     }
 }
 

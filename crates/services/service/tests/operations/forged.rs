@@ -131,6 +131,7 @@ async fn propose(
     let stub = AuditStub {
         action,
         identities: None,
+        history: None,
         principal: recorded.principal,
         commitment: recorded.commitment,
         sealed: recorded.sealed.clone(),

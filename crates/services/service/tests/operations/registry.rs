@@ -277,6 +277,7 @@ async fn a_rotation_reencrypts_lease_content() {
     let stub = AuditStub {
         action: Action::Grant,
         identities: None,
+        history: None,
         principal: NameHmac([4; 16]),
         commitment: [5; 32],
         sealed: keyring.encrypt_lease(lease.0, store, b"record"),

@@ -206,6 +206,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
             audit: Some(AuditStub {
                 action: Action::Configure,
                 identities: None,
+                history: None,
                 principal: NameHmac([7; 16]),
                 commitment: [0; 32],
                 sealed,
@@ -333,6 +334,7 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
             audit: Some(AuditStub {
                 action: Action::Move,
                 identities: None,
+                history: None,
                 principal: NameHmac([7; 16]),
                 commitment: [0; 32],
                 sealed: name.clone(),

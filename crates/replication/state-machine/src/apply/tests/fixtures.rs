@@ -430,6 +430,7 @@ pub(crate) fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
         identities: None,
+        history: None,
         principal: NameHmac([9; 16]),
         commitment: [8; 32],
         sealed: ciphertext(7),

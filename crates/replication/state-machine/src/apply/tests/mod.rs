@@ -20,6 +20,7 @@
 //! | `audit_entries` | writing, chaining, pruning and querying audit entries |
 //! | `audit_segments` | blocks, segments and audit files, and the raise to the version that has them |
 //! | `identities` | the index of audit entries by identity |
+//! | `history` | what history records, and its limits |
 //! | `inline_secrets` | inline fields in name key rows |
 //! | `retention` | pruning by age, and only after archiving |
 //! | `tree` | the Merkle tree and map, and their proofs |
@@ -38,6 +39,7 @@ mod fetch;
 pub(crate) mod fixtures;
 mod fuzz;
 mod golden;
+mod history;
 mod idempotency;
 mod identities;
 mod inline_secrets;

@@ -1,0 +1,246 @@
+//! Checks a query, and decides which events it selects and the caller may see.
+
+use super::describe::{Locations, location_of};
+use crate::{audit::invalid_field, call::Call, errors::NativeError};
+use conclave_api::token_auth::{PathFilter, SecretAccess};
+use conclave_audit::history_note::ObjectChange;
+use conclave_cluster::{
+    model::{HistoryTag, NameHmac, NameKey},
+    state::HistoryLane,
+};
+use conclave_proto::{
+    history::{ConfigurationFilter, HistoryQuery, SecretFilter},
+    messages::ErrorCode,
+    store::Location,
+};
+use conclave_service::operations::{
+    OperationError,
+    history::{ChangedObject, DecryptedEvent, HistorySelection},
+};
+use conclave_types::{
+    calendar::to_state_ms,
+    grants::Action as Right,
+    name::{FullName, SecretName, StorePath},
+};
+use std::collections::BTreeMap;
+
+const KINDS: [&str; 10] = [
+    "policy",
+    "password policy",
+    "group",
+    "person",
+    "user",
+    "role",
+    "mapping",
+    "settings",
+    "mount",
+    "namespace",
+];
+
+pub(super) struct EventFilter<'a> {
+    call: &'a Call,
+    query: &'a HistoryQuery,
+    locations: &'a Locations,
+    pub(super) selection: HistorySelection,
+    /// `None` if the caller has `audit`, and so sees everything.
+    restriction: Option<Restriction>,
+}
+
+/// What a caller without `audit` may see.
+struct Restriction {
+    is_readable: Box<PathFilter>,
+    /// The decisions about secrets so far.
+    visible_secrets: BTreeMap<FullName, bool>,
+}
+
+/// Rejects a malformed query, before it is audited.
+pub(super) fn validate(query: &HistoryQuery) -> Result<(), NativeError> {
+    if query.secrets.is_some() && query.configuration.is_some() {
+        return Err(invalid_field(
+            "configuration",
+            "cannot be combined with `secrets`",
+        ));
+    }
+    if query
+        .since_ms
+        .zip(query.until_ms)
+        .is_some_and(|(since_ms, until_ms)| since_ms > until_ms)
+    {
+        return Err(invalid_field("since_ms", "is after until_ms"));
+    }
+    let configuration = query.configuration.as_ref();
+    let kind = configuration.and_then(|filter| filter.kind.as_deref());
+    if kind.is_some_and(|kind| !KINDS.contains(&kind)) {
+        return Err(invalid_field(
+            "kind",
+            &format!("must be one of: {}", KINDS.join(", ")),
+        ));
+    }
+    parse_id("change", query.change.as_deref())?;
+    parse_id(
+        "object",
+        configuration.and_then(|filter| filter.object.as_deref()),
+    )?;
+    query.secrets.as_ref().map(parse_name).transpose().map(drop)
+}
+
+impl<'a> EventFilter<'a> {
+    pub(super) async fn new(
+        call: &'a Call,
+        query: &'a HistoryQuery,
+        locations: &'a Locations,
+        is_restricted: bool,
+    ) -> Result<Self, NativeError> {
+        let object = query
+            .configuration
+            .as_ref()
+            .and_then(|filter| filter.object.as_deref());
+        let name_key = query
+            .secrets
+            .as_ref()
+            .map(|filter| name_key(call, filter, locations, is_restricted));
+        let selection = HistorySelection {
+            lanes: match (&query.secrets, &query.configuration) {
+                (Some(_), _) => &[HistoryLane::Secrets],
+                (None, Some(_)) => &[HistoryLane::Configuration],
+                (None, None) => &HistoryLane::ALL,
+            },
+            since_ms: query.since_ms.map_or(0, to_state_ms),
+            until_ms: query.until_ms.map_or(u64::MAX, to_state_ms),
+            change: parse_id("change", query.change.as_deref())?.map(u64::from_be_bytes),
+            object: parse_id("object", object)?.map(HistoryTag),
+            name_key: name_key.transpose()?,
+        };
+        let is_operator = call.caller.current_grants().allows_cluster(Right::Operate);
+        let is_readable: Option<Box<PathFilter>> = match call.credential.token() {
+            _ if !is_restricted => None,
+            Some(token) => Some(token.readable_paths().await?),
+            // As for the native API's views of policies and mounts.
+            None => Some(Box::new(move |_, _| is_operator)),
+        };
+        Ok(Self {
+            call,
+            query,
+            locations,
+            selection,
+            restriction: is_readable.map(|is_readable| Restriction {
+                is_readable,
+                visible_secrets: BTreeMap::new(),
+            }),
+        })
+    }
+
+    /// Applies the conditions that the selection could not.
+    pub(super) async fn admits(&mut self, event: &DecryptedEvent) -> Result<bool, OperationError> {
+        match &event.object {
+            ChangedObject::Configuration(object) => Ok(self.admits_object(object)),
+            ChangedObject::Secret { name, new_name, .. } => {
+                let names = [Some(name), new_name.as_ref()].into_iter().flatten();
+                let prefix = self
+                    .query
+                    .secrets
+                    .as_ref()
+                    .map_or("", |filter| filter.prefix.as_str());
+                if !names.clone().any(|name| name.name.as_str().starts_with(prefix)) {
+                    return Ok(false);
+                }
+                for name in names {
+                    if !self.may_see_secret(name).await? {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+        }
+    }
+
+    async fn may_see_secret(&mut self, name: &FullName) -> Result<bool, OperationError> {
+        let Some(restriction) = &mut self.restriction else {
+            return Ok(true);
+        };
+        let Some(token) = self.call.credential.token() else {
+            return Ok(self.call.caller.current_grants().allows(Right::Info, name));
+        };
+        if let Some(is_visible) = restriction.visible_secrets.get(name) {
+            return Ok(*is_visible);
+        }
+        let is_visible = match token.would_allow(name, SecretAccess::ReadMetadata, false).await {
+            Err(OperationError::Denied) => false,
+            decision => decision?,
+        };
+        restriction.visible_secrets.insert(name.clone(), is_visible);
+        Ok(is_visible)
+    }
+
+    fn admits_object(&self, object: &ObjectChange) -> bool {
+        let location = self.locations.of_object(object);
+        let is_selected = |filter: &ConfigurationFilter| {
+            let is_path = |wanted: &Option<String>, path: Option<&str>| {
+                let wanted = wanted.as_deref().map(|wanted| wanted.trim_matches('/'));
+                wanted.is_none() || wanted == path.map(|path| path.trim_matches('/'))
+            };
+            // The name of a mount or namespace is its path.
+            let has_name = |name: &str| {
+                name.trim_end_matches('/')
+                    .eq_ignore_ascii_case(object.name.trim_end_matches('/'))
+            };
+            is_path(
+                &filter.namespace,
+                location.namespace.map(|namespace| namespace.as_str()),
+            ) && is_path(&filter.mount, location.mount)
+                && filter.kind.as_ref().is_none_or(|kind| *kind == object.kind)
+                && filter.name.as_deref().is_none_or(has_name)
+        };
+        let is_visible = |restriction: &Restriction| {
+            let path = location.namespace.zip(location.path.as_deref());
+            path.is_some_and(|(namespace, path)| (restriction.is_readable)(namespace, path))
+        };
+        self.query.configuration.as_ref().is_none_or(is_selected)
+            && self.restriction.as_ref().is_none_or(is_visible)
+    }
+}
+
+/// The name key of the filter's secret or store. Only an auditor learns that its mount does not exist.
+fn name_key(
+    call: &Call,
+    filter: &SecretFilter,
+    locations: &Locations,
+    is_restricted: bool,
+) -> Result<NameKey, NativeError> {
+    let location = Location::new(
+        filter.location.namespace.as_deref(),
+        filter.location.mount.as_deref(),
+    );
+    let store = if location.is_default() {
+        Some(StorePath::setec())
+    } else {
+        let (path, mut mounts) = (location.to_string(), locations.mounts.iter());
+        let mount = mounts
+            .find(|mount| !mount.is_deleted && location_of(mount).is_some() && mount.full_path() == path);
+        mount.map(|mount| mount.store.clone())
+    };
+    let keyring = call.app.sealer.keyring().map_err(OperationError::from)?;
+    match (store, parse_name(filter)?) {
+        (Some(store), Some(name)) => Ok(keyring.name_key(&store.secret(name))),
+        (Some(store), None) => Ok(keyring.store_name_key(&store)),
+        (None, _) if is_restricted => Ok(NameKey {
+            namespace: NameHmac::NONE,
+            store: NameHmac::NONE,
+            name: NameHmac::NONE,
+        }),
+        (None, _) => Err(NativeError::new(
+            ErrorCode::NotFound,
+            "no KV mount is at this location",
+        )),
+    }
+}
+
+fn parse_name(filter: &SecretFilter) -> Result<Option<SecretName>, NativeError> {
+    let name = filter.name.as_deref().map(SecretName::new).transpose();
+    name.map_err(|error| invalid_field("name", &error.to_string()))
+}
+
+fn parse_id(field: &str, text: Option<&str>) -> Result<Option<[u8; 8]>, NativeError> {
+    let id = text.map(hex::FromHex::from_hex).transpose();
+    id.map_err(|_| invalid_field(field, "must be 16 hexadecimal digits"))
+}

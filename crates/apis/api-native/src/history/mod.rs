@@ -1,0 +1,94 @@
+//! The handlers of the `history/` routes.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `filter` | checks a query, and decides which events it selects and the caller may see |
+//! | `describe` | converts an event to its wire form, with today's paths |
+//! | `page` | groups events into the changes of one page |
+
+mod describe;
+mod filter;
+mod page;
+
+use crate::{
+    call::{Call, Json},
+    errors::NativeError,
+};
+use conclave_proto::history::{HistoryGap, HistoryPage, HistoryQuery, HistoryRetention};
+use conclave_types::{calendar::to_date_ms, time::format_time_ms};
+use describe::Locations;
+use filter::EventFilter;
+use page::PageBuilder;
+
+/// One request examines at most this many records, or this many bytes of notes. Neither depends on which events are
+/// selected, so where a page ends reveals no name that the caller may not see.
+const EXAMINED_RECORDS_MAX: usize = 50_000;
+const EXAMINED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Stretches double in size between these numbers of records, so that a short page decrypts little.
+const STRETCH_RECORDS_MIN: usize = 128;
+const STRETCH_RECORDS_MAX: usize = 4096;
+
+pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
+    let query: HistoryQuery = call.parse_body()?;
+    let (mut builder, mut cursor) = (PageBuilder::new(&query)?, page::parse_cursor(&query)?);
+    filter::validate(&query)?;
+    let app = &call.app;
+    let reader = app
+        .operations
+        .begin_history(&call.caller, call.credential.is_token(), app.deadline())
+        .await?;
+    let locations = Locations::read(app).await?;
+    let mut filter = EventFilter::new(&call, &query, &locations, reader.is_restricted).await?;
+    let mut gaps = reader.gaps(filter.selection, app.deadline()).await?;
+    let (mut record_count, mut note_bytes, mut stretch_records) = (0, 0, STRETCH_RECORDS_MIN);
+    'page: loop {
+        let stretch = reader.read(filter.selection, cursor, stretch_records, app.deadline());
+        let stretch = stretch.await?;
+        gaps.extend(stretch.unreadable_ms.map(unreadable_gap));
+        for event in stretch.events {
+            if !filter.admits(&event).await? {
+                continue;
+            }
+            let has_author =
+                !reader.is_restricted || event.details.principal == call.caller.principal.as_str();
+            if let Err(last_cursor) = builder.add(event, has_author, &locations) {
+                cursor = last_cursor;
+                break 'page;
+            }
+        }
+        cursor = stretch.next;
+        (record_count, note_bytes) = (
+            record_count + stretch.record_count,
+            note_bytes + stretch.note_bytes,
+        );
+        if cursor.is_none() || record_count >= EXAMINED_RECORDS_MAX || note_bytes >= EXAMINED_BYTES_MAX {
+            break;
+        }
+        stretch_records = STRETCH_RECORDS_MAX.min(2 * stretch_records);
+    }
+    Ok(Json(HistoryPage {
+        changes: builder.into_changes(),
+        next: cursor.map(page::format_cursor),
+        gaps,
+        is_restricted: reader.is_restricted,
+    }))
+}
+
+pub(super) async fn retention(call: Call) -> Result<Json<HistoryRetention>, NativeError> {
+    let (request, app) = (call.parse_body()?, &call.app);
+    let retention = app
+        .operations
+        .history_retention(&call.caller, request, app.deadline());
+    Ok(Json(retention.await?))
+}
+
+fn unreadable_gap((from_ms, until_ms): (u64, u64)) -> HistoryGap {
+    let (from_ms, until_ms) = (to_date_ms(from_ms), to_date_ms(until_ms));
+    let (start, end) = (format_time_ms(from_ms), format_time_ms(until_ms));
+    HistoryGap {
+        from_ms: Some(from_ms),
+        until_ms,
+        cause: "unreadable".to_owned(),
+        message: format!("from {start} until {end}: some changes cannot be decrypted, or are not authentic"),
+    }
+}

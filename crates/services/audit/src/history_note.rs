@@ -1,0 +1,90 @@
+//! What the API layer adds to a step's history (rule 22): the change that it belongs to, and the object's contents.
+
+use conclave_cluster::model::{AuditStub, HistoryNote, HistoryTag, SecretId};
+use conclave_identity::Caller;
+use conclave_proto::history::ObjectDifference;
+use conclave_seal::{Binding, DecryptError, Keyring, Kind};
+use conclave_types::{name::NamespacePath, plaintext};
+use serde::{Deserialize, Serialize};
+
+/// The plaintext of a note. It is stored, so fields added later need a default.
+#[derive(Serialize, Deserialize)]
+pub struct NoteContent {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<ObjectChange>,
+}
+
+/// A step's change of a configuration record. The fields are those of `HistoryView` and `ConfigurationEvent`.
+#[derive(Serialize, Deserialize)]
+pub struct ObjectChange {
+    /// The storage path of its namespace.
+    pub namespace: String,
+    pub kind: String,
+    pub name: String,
+    pub mount_accessor: Option<String>,
+    pub path: String,
+    pub state: String,
+    pub summary: String,
+    pub difference: ObjectDifference,
+}
+
+impl NoteContent {
+    /// Adds a note to the stub of a step by `caller`.
+    pub fn attach(
+        stub: &mut AuditStub,
+        keyring: &Keyring,
+        caller: &Caller,
+        object: Option<(HistoryTag, ObjectChange)>,
+    ) {
+        let label = caller.change.as_ref().and_then(|change| change.label.as_ref());
+        let change = match label {
+            // A key has no space. With the account, no other caller can add to this change.
+            Some(label) => keyed_tag(
+                keyring,
+                "history label",
+                &format!("{} {}", label.key, caller.account()),
+            ),
+            None => request_tag(keyring, &caller.request_id),
+        };
+        let (object_tag, object) = object.unzip();
+        let content = Self {
+            title: label
+                .map(|label| label.title.clone())
+                .filter(|title| !title.is_empty()),
+            object,
+        };
+        stub.history = Some(Box::new(HistoryNote {
+            change,
+            object: object_tag,
+            content: keyring.encrypt(&binding(&stub.commitment, change), &plaintext::json(&content)),
+        }));
+    }
+
+    /// Decrypts the note of the audit entry with this commitment.
+    pub fn open(keyring: &Keyring, note: &HistoryNote, commitment: &[u8; 32]) -> Result<Self, DecryptError> {
+        let json = keyring.decrypt(&binding(commitment, note.change), &note.content)?;
+        serde_json::from_slice(&json).map_err(|_| DecryptError::Malformed)
+    }
+}
+
+/// The tag of a change that is one request.
+pub fn request_tag(keyring: &Keyring, request_id: &str) -> HistoryTag {
+    keyed_tag(keyring, "history request", request_id)
+}
+
+/// A keyed digest of `text`. No registry record has the kind `purpose`.
+pub fn keyed_tag(keyring: &Keyring, purpose: &str, text: &str) -> HistoryTag {
+    let digest = keyring.record(&NamespacePath::root(), purpose, text);
+    HistoryTag(*digest.0.first_chunk().expect("a digest has 16 bytes"))
+}
+
+/// Ties a note to its author's audit entry and to its change.
+fn binding(commitment: &[u8; 32], change: HistoryTag) -> Binding {
+    Binding {
+        secret: SecretId(*commitment.first_chunk().expect("a commitment has 32 bytes")),
+        kind: Kind::HistoryNote,
+        sealed_revision: Some(u64::from_be_bytes(change.0)),
+    }
+}

@@ -1,0 +1,89 @@
+//! Finds the periods about which history knows nothing.
+
+use super::HistorySelection;
+use conclave_cluster::{
+    apply::CLUSTER_SETTINGS,
+    state::{HistoryLane, HistoryPosition, HistoryRange, StateView},
+};
+use conclave_proto::history::HistoryGap;
+use conclave_types::time::format_time_ms;
+use std::{io, ops::ControlFlow};
+
+/// The gaps that overlap the selected period.
+pub(super) fn find(view: &StateView, selection: &HistorySelection) -> io::Result<Vec<HistoryGap>> {
+    let (meta, mut gaps) = (view.history_meta()?, Vec::new());
+    // The ends are state times, and inclusive.
+    let mut add = |from_ms: Option<u64>, until_ms: u64, cause: &str, reason: &str| {
+        if until_ms < selection.since_ms || from_ms.is_some_and(|from_ms| from_ms >= selection.until_ms) {
+            return;
+        }
+        let date_ms = |state_ms| view.calendar().ordered_date_ms(state_ms);
+        let (from_ms, until_ms) = (from_ms.map(date_ms), date_ms(until_ms));
+        let start = from_ms.map(|from_ms| format!("from {} ", format_time_ms(from_ms)));
+        let (start, end) = (start.unwrap_or_default(), format_time_ms(until_ms));
+        gaps.push(HistoryGap {
+            from_ms,
+            until_ms,
+            cause: cause.to_owned(),
+            message: format!("{start}until {end}: {reason}"),
+        });
+    };
+    if view.meta().rules_version < CLUSTER_SETTINGS {
+        add(
+            None,
+            view.time_ms(),
+            "upgrade",
+            "history begins when every node runs 0.5 or later",
+        );
+    }
+    if let Some(since_ms) = meta.since_ms {
+        add(
+            None,
+            since_ms,
+            "upgrade",
+            "the cluster kept no history before its upgrade to 0.5",
+        );
+    }
+    for &lane in selection.lanes {
+        let lane_meta = meta.lanes[lane as usize];
+        let Some(until_ms) = lane_meta.pruned_until_ms else {
+            continue;
+        };
+        let subject = match lane {
+            HistoryLane::Secrets => "secrets",
+            HistoryLane::Configuration => "configuration",
+        };
+        let (cause, limit) = if lane_meta.was_full {
+            ("size", "size limit")
+        } else {
+            ("age", "age limit")
+        };
+        add(
+            None,
+            until_ms,
+            cause,
+            &format!("the history of {subject} was pruned at its {limit}"),
+        );
+    }
+    for point in view.restore_points()? {
+        let restored_ms = view.restored_ms(&point)?;
+        if meta.since_ms.is_some_and(|since_ms| restored_ms <= since_ms) {
+            continue;
+        }
+        // The backup was taken no earlier than its last change.
+        let mut last_change_ms = meta.since_ms;
+        let range = HistoryRange {
+            lanes: &HistoryLane::ALL,
+            tag: None,
+            start: HistoryPosition::default(),
+            end: HistoryPosition::at(restored_ms),
+        };
+        view.visit_history(range, &mut |position, _| {
+            last_change_ms = Some(position.time_ms);
+            ControlFlow::Break(())
+        })?;
+        let reason = "the cluster was restored or recovered, which discards later changes and their history";
+        add(last_change_ms, restored_ms, "restore", reason);
+    }
+    Ok(gaps)
+}

@@ -1,0 +1,19 @@
+//! History: what each change did, and by whom (rule 22).
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `notes` | adds the contents of configuration records to their steps |
+//! | `summary` | describes such a change in a few words |
+//! | `read` | authorizes a query, and decrypts a stretch of history |
+//! | `gaps` | what history cannot know |
+//! | `retention` | shows and sets its limits |
+
+mod gaps;
+mod notes;
+mod read;
+mod retention;
+mod summary;
+
+pub use read::{
+    ChangedObject, DecryptedEvent, HistoryCursor, HistoryReader, HistorySelection, HistoryStretch,
+};
