@@ -28,7 +28,7 @@ export default defineConfig({
     { name: "unit", testMatch: "unit/*.spec.ts" },
     { name: "browser", testMatch: "*.spec.ts", testIgnore: "unit/*" },
     // The browser tests that CI has time for: logins, security, and reading, editing and undoing secrets.
-    { name: "core", testMatch: "{directory,editors,login,secrets,security}.spec.ts" },
+    { name: "core", testMatch: "{editors,login,secrets,security,undo}.spec.ts" },
     { name: "first-day", testMatch: "first-day/days.ts", timeout: 300_000 },
     { name: "screenshots", testMatch: "tools/screenshots.ts" },
     { name: "benchmark", testMatch: "tools/benchmark.ts", timeout: 1_800_000 },

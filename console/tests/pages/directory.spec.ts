@@ -1,83 +1,8 @@
-// A directory as an editor, and the undo of what it saved.
+// A directory as an editor: reading, files, selections, permissions and failures.
 
 import { readFileSync } from "node:fs";
-import type { Page } from "@playwright/test";
-import type { Cluster } from "./support/cluster";
-import { choose, confirmDialog, expect, expectAccessible, logIn, submitLogin, test, visit } from "./support/test";
-
-const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
-const field = (page: Page, name: string) => page.getByRole("textbox", { name, exact: true });
-const select = (page: Page, name: string) =>
-  page.getByRole("checkbox", { name: `Select ${name}`, exact: true }).check();
-const reviewed = (page: Page) => page.getByRole("list", { name: "Changes to save" }).locator("> li");
-const readCount = async (cluster: Cluster, secret: string) =>
-  (await cluster.audit({ secret, actions: ["get"], outcome: "done" })).length;
-
-async function fill(cluster: Cluster, directory: string, values: Record<string, string | Buffer>): Promise<void> {
-  for (const [name, value] of Object.entries(values)) await cluster.put(directory + name, value);
-}
-
-/** The active values of a directory, by name. */
-async function valuesIn(cluster: Cluster, prefix: string): Promise<Record<string, string>> {
-  const values: Record<string, string> = {};
-  for (const { name, active } of (await cluster.native("store/list", { prefix })).secrets) {
-    if (active) values[name.slice(prefix.length)] = String(await cluster.get(name));
-  }
-  return values;
-}
-
-async function change(page: Page, name: string, value: string): Promise<void> {
-  await button(page, `Edit ${name}`).click();
-  await field(page, `Value of ${name}`).fill(value);
-}
-
-async function add(page: Page, name: string, value: string): Promise<void> {
-  await button(page, "Add a row").click();
-  await page.getByLabel("Name of new secret").last().fill(name);
-  await page.getByLabel("Value of new secret").last().fill(value);
-}
-
-const upload = (page: Page, name: string, text: string | Buffer) =>
-  page.locator("input[type=file]").setInputFiles({ name, mimeType: "text/plain", buffer: Buffer.from(text) });
-
-test("several edits are one review and one change, which History undoes", async ({ page, cluster }) => {
-  const before = { CHANGED: "hunter2", DELETED: "d", MOVED: "m" };
-  await fill(cluster, "one-change/", before);
-  await logIn(page, cluster, "ada", "/secrets/secret/one-change/");
-  await button(page, "Reveal CHANGED").waitFor();
-  expect(await readCount(cluster, "one-change/*")).toBe(0);
-  await cluster.get("one-change/MOVED");
-
-  await change(page, "CHANGED", "hunter3");
-  await add(page, "ADDED", "a");
-  await choose(page, "Actions for DELETED", "Delete");
-  await choose(page, "Actions for MOVED", "Move");
-  await field(page, "New name").fill("one-change/RENAMED");
-  await confirmDialog(page, "Apply");
-  await expectAccessible(page);
-  await button(page, "Review").click();
-  await expect(reviewed(page)).toHaveText([/^ChangeCHANGED/, /^AddADDED/, /^DeleteDELETED/, /^Move.*RENAMED/]);
-  await expect(page.getByRole("list", { name: "Consumers" })).toContainText("one-change/MOVED");
-  await expect(page.getByRole("dialog")).not.toContainText("hunter");
-  await expectAccessible(page);
-  expect(await valuesIn(cluster, "one-change/")).toEqual(before);
-  await confirmDialog(page, "Save 4 changes");
-  expect(await valuesIn(cluster, "one-change/")).toEqual({ ADDED: "a", CHANGED: "hunter3", RENAMED: "m" });
-
-  await page.getByRole("main").getByRole("link", { name: "History" }).click();
-  const changes = page.getByRole("list", { name: "History" }).locator("> li");
-  await expect(changes).toHaveCount(4);
-  await changes.first().getByText("and 3 more").click();
-  await button(page, "Compare v1 with v2").click();
-  await button(page, "Reveal all").click();
-  await expect(page.locator(".diff li")).toHaveText([/hunter2/, /hunter3/]);
-  await button(page, "Undo").click();
-  await expect(page.getByRole("list", { name: "Plan" }).getByRole("listitem")).toHaveCount(4);
-  await expectAccessible(page);
-  await confirmDialog(page, "Undo");
-  expect(await valuesIn(cluster, "one-change/")).toEqual(before);
-  await expect(changes).toHaveCount(5);
-});
+import { add, button, change, field, fill, readCount, reviewed, select, upload, valuesIn } from "../support/editor";
+import { choose, confirmDialog, expect, expectAccessible, logIn, submitLogin, test, visit } from "../support/test";
 
 test("a failed save names what was not saved, and keeps it", async ({ page, cluster }) => {
   await fill(cluster, "partial/", { db: '{"user":"a","password":"a"}', doomed: "1", fine: "1" });
