@@ -4,11 +4,12 @@ import { useState } from "preact/hooks";
 import { hasStatus } from "../../api/errors";
 import { newChangeLabel, type UndoObstacle, type UndoReport, type UndoStep, undo } from "../../api/history";
 import { loadMounts } from "../../api/mounts";
-import { Async, Badge, Banner, Button, Checkbox, Dialog, SafeText, toast } from "../../components";
+import { Async, Badge, Banner, Button, Checkbox, Dialog, SafeText } from "../../components";
 import { formatNumber, plural } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
 import { command } from "../../lib/shell";
 import { GainsAndLosses } from "../tasks/effective";
+import { announce } from "../tasks/PlanDialog";
 import { LoadError } from "../tasks/report";
 import { Notices, Sentence } from "../tasks/text";
 import { Difference } from "./Difference";
@@ -45,7 +46,7 @@ export function UndoDialog({ change, filters, onChanged, onClose }: UndoProps) {
         const report = await undo({ ...request, plan: next, skip_changed: skipsChanged }, label);
         const steps = [...done, ...report.steps];
         if (report.is_complete) {
-          toast(`${plural(steps.length, "object")} restored.`);
+          announce(`Undone in ${plural(steps.length, "step")}.`, report, plan.data);
           return onClose();
         }
         setResult({ ...report, steps });

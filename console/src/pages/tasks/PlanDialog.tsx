@@ -97,8 +97,10 @@ export function Plan({ plan }: { plan: TaskReport }) {
   );
 }
 
+type Warned = Pick<TaskReport, "warnings">;
+
 /** Reports a finished task, with those of its warnings that the user has not seen in its dry run. */
-export function announce(message: string, { warnings }: TaskReport, plan: TaskReport | undefined): void {
+export function announce(message: string, { warnings }: Warned, plan: Warned | undefined): void {
   toast(message);
   // They can name leases and certificates that are left to revoke, so they must not disappear like a toast.
   const unseen = warnings.filter((warning) => !plan?.warnings.includes(warning));
