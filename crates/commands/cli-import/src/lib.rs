@@ -35,7 +35,7 @@ use conclave_cli_io::{
 use conclave_env::{document, dotenv};
 use futures::future::LocalBoxFuture;
 
-/// Import secrets from a .env, JSON or YAML file, Vault, OpenBao, setec or Scaleway
+/// Import secrets from a file, Vault, OpenBao, setec or Scaleway
 #[derive(Args, Debug)]
 pub struct Import {
     #[command(subcommand)]

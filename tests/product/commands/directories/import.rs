@@ -38,14 +38,14 @@ async fn scalars_stay_as_typed_and_a_broken_file_writes_nothing() {
     ] {
         assert_eq!(cli.succeed(&format!("get app/{name}")), value);
     }
-    for (format, text) in [
-        ("yaml", "A: 1\nB: !hunter2\n"),
-        ("yaml", "A: 1\n../B: hunter2\n"),
-        ("json", "{\"A\": 1,\n\"A\": \"hunter2\"}"),
-        ("json", "{\"A\": 1,\n\"B\": hunter2}"),
+    for (format, text, line) in [
+        ("yaml", "A: 1\nB: !hunter2\n", "broken:2"),
+        ("yaml", "A: 1\n../B: hunter2\n", "line 2"),
+        ("json", "{\"A\": 1,\n\"A\": \"hunter2\"}", "broken:2"),
+        ("json", "{\"A\": 1,\n\"B\": hunter2}", "broken:2"),
     ] {
         cli.save("broken", text);
-        let printed = cli.expect(&format!("import {format} broken --prefix new/"), 5, &["line 2"]);
+        let printed = cli.expect(&format!("import {format} broken --prefix new/"), 5, &[line]);
         assert!(!printed.contains("hunter2"), "{printed}");
     }
     cli.expect("get new/A", 3, &[]);

@@ -50,7 +50,10 @@ pub(crate) async fn move_secret(call: Call) -> Result<Json<SecretMoved>, NativeE
                 NativeError::new(ErrorCode::Conflict, format!("{:?} already exists", request.to))
             }
             OperationError::NumbersOverlap => {
-                let message = format!("{:?} cannot be the new name: {error}", request.to);
+                let message = format!(
+                    "{:?} cannot be the new name: {error}; copy the value instead",
+                    request.to
+                );
                 NativeError::new(ErrorCode::Conflict, message)
             }
             OperationError::Denied if !call.credential.is_token() => {
