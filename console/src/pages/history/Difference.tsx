@@ -41,7 +41,8 @@ function compare({ before, after, members = {}, secret_fields = [] }: ObjectDiff
         lines.push([kind, field, names.join(", ") + (rest ? ` and ${formatNumber(rest)} more` : "")]);
     }
   }
-  for (const field of secret_fields) lines.push(["same", field, "Changed. History has no secret values"]);
+  for (const field of secret_fields)
+    lines.push(["same", field, `${!before ? "Set" : after ? "Changed" : "Removed"}. History has no secret values`]);
   const withheld = [before, after].flatMap((fields) => (fields?.[WITHHELD] as string[] | undefined) ?? []);
   for (const field of new Set(withheld)) lines.push(["same", field, "Not recorded"]);
   return { lines, documents };
@@ -54,7 +55,7 @@ export function Difference({ difference }: { difference: ObjectDifference }) {
   return (
     <>
       {lines.length > 0 && (
-        <ul class="diff mono" aria-label="Changed fields">
+        <ul class="diff field-diff mono" aria-label="Changed fields">
           {lines.map(([kind, field, text]) => (
             <li class={kind}>
               <span class="diff-sign" aria-hidden="true">

@@ -16,7 +16,7 @@ import { navigate } from "../../lib/router";
 import { directoryHref, secretCommand, secretPath, splitName } from "./paths";
 import type { OpenSecret } from "./reading";
 
-/** A version above the active one was staged or rolled back. The node does not record which. */
+/** A version above the active one was staged or rolled back. Only history tells which. */
 export function stateOf({ state, version }: VersionInfo, { active }: SecretInfo): [label: string, tone: Tone] {
   if (state === "enabled") {
     if (version === active) return ["Active", "success"];
