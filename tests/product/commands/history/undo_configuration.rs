@@ -91,7 +91,8 @@ async fn a_task_is_undone_whole_or_not_at_all() {
     let admin = Cli::administrator(&cluster);
     admin.succeed("auth create userpass");
     admin.add_user("ada", "");
-    admin.add_user("bob", "");
+    // This user has no entity until they join the team.
+    admin.succeed_with("api write auth/userpass/users/bob password=-", "a long password");
     admin.succeed("team create web --read web/ --user ada");
     let team = admin.json("team show web");
     admin.succeed("team update web --write payroll/ --user bob");
@@ -101,7 +102,7 @@ async fn a_task_is_undone_whole_or_not_at_all() {
         1,
         &["`conclave team` manages it"],
     );
-    admin.expect(&undo, 0, &["Changed 2 objects"]);
+    admin.expect(&undo, 0, &["Changed 2 objects", "grants nothing"]);
     assert_eq!(admin.json("team show web"), team);
 
     admin.succeed("team delete web --yes");

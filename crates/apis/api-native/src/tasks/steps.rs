@@ -233,7 +233,10 @@ impl StepSender {
             key: self.change_label.key.clone(),
             ..ChangeLabel::new(title)
         };
-        headers.insert(CHANGE_HEADER, header(&label.to_header(), "change's title")?);
+        // What a trial login changes is another caller's change, which must not look like the task's.
+        if matches!(step.credential, StepCredential::Caller) {
+            headers.insert(CHANGE_HEADER, header(&label.to_header(), "change's title")?);
+        }
         if let Some(state) = &step.if_state {
             headers.insert(IF_STATE_HEADER, header(state, "state")?);
         }

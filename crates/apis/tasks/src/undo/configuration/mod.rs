@@ -132,6 +132,12 @@ pub(super) async fn plan(
         .iter()
         .filter_map(|finding| finding.successor_id.clone())
         .collect();
+    let events = timelines.objects.iter().flat_map(Timeline::selected);
+    let additions = events.flat_map(|event| event.difference.members.get(members::ENTITIES));
+    let added_ids: BTreeSet<&str> = additions
+        .flat_map(|members| members.added.keys())
+        .map(String::as_str)
+        .collect();
     let mut new_objects = Vec::new();
     for (finding, timeline) in findings.iter_mut().zip(&timelines.objects) {
         let latest = timeline.latest();
@@ -140,6 +146,13 @@ pub(super) async fn plan(
             && timeline.first().event.difference.before.is_none()
         {
             *finding = Finding::default();
+        } else if is_only_a_member(timeline, &added_ids) {
+            *finding = Finding::default();
+            let warning = format!(
+                "{} was created to be a member. It stays, and grants nothing.",
+                latest.subject
+            );
+            report.warnings.push(warning);
         } else if !deletes_new
             && timeline.first().event.difference.before.is_none()
             && latest.event.difference.after.is_some()
@@ -183,6 +196,19 @@ pub(super) async fn plan(
     }
     steps.sort_by(|one, other| one.subject.cmp(&other.subject));
     Ok(steps)
+}
+
+/// Whether this is the entity that a user got on joining a group before their first login, which would have created it too.
+fn is_only_a_member(timeline: &Timeline<ConfigurationEvent>, added_ids: &BTreeSet<&str>) -> bool {
+    let (first, event) = (&timeline.first().event, timeline.last_selected());
+    let id = event
+        .path
+        .as_deref()
+        .and_then(|path| path.strip_prefix("identity/entity/id/"));
+    let grants_nothing = |fields: &Fields| list_of(fields, "policies").is_empty();
+    first.difference.before.is_none()
+        && id.is_some_and(|id| added_ids.contains(id))
+        && event.difference.after.as_ref().is_some_and(grants_nothing)
 }
 
 impl Finding {
