@@ -88,10 +88,8 @@ async fn without_audit_a_caller_sees_what_they_may_read_and_no_other_author() {
     assert!(!page.is_restricted && page.changes.iter().all(|change| change.author.is_some()));
     assert_eq!(names(&page), names(&history(&cluster, json!({})).await));
 
-    assert!(matches!(
-        send(list(&anonymous, json!({}))).await.status,
-        401 | 403
-    ));
+    let stranger = Setec::principal(&cluster, "uri:stranger");
+    send(list(&stranger, json!({}))).await.expect(403);
     send(native(&auditor, "history/retention", &json!({"keep_days": 1})))
         .await
         .expect(403);

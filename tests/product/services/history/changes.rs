@@ -84,10 +84,10 @@ async fn a_conditional_write_fails_after_the_object_has_changed() {
     };
     let write_if = |state: &str, path| send(write_policy(&root, "web", path).header(IF_STATE_HEADER, state));
     let assert_conflict = async |state: &str| {
-        let before = root.get("sys/policies/acl/web").await.text().contains("late");
-        let response = write_if(state, "late").await;
-        assert!(matches!(response.status, 400 | 409), "{}", response.text());
-        assert!(!before && !root.get("sys/policies/acl/web").await.text().contains("late"));
+        let read = async || root.get("sys/policies/acl/web").await.json()["data"].take();
+        let before = read().await;
+        write_if(state, "stale").await.expect(400);
+        assert_eq!(read().await, before);
     };
     root.write_policy("web", &read_policy("a")).await;
     let first = state().await;
@@ -102,7 +102,7 @@ async fn a_conditional_write_fails_after_the_object_has_changed() {
                 .header(IF_STATE_HEADER, state),
         )
     };
-    assert!(matches!(delete_if(&first).await.status, 400 | 409));
+    delete_if(&first).await.expect(400);
     delete_if(&second).await.expect(204);
     assert_conflict(&second).await;
 

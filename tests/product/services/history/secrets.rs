@@ -166,10 +166,16 @@ async fn scaleways_api_has_history() {
         "Create [] 0>0",
         "Put [1] 0>1",
         "Put [2] 1>2",
-        "DisableVersions [2] 2>1",
-        "EnableVersions [2] 1>2",
+        // These requests also update metadata, and the fallback is a step of its own.
+        "Configure [2] 2>2",
+        "DisableVersions [2] 2>2",
+        "Activate [1] 2>1",
+        "Configure [2] 1>1",
+        "EnableVersions [2] 1>1",
+        "Activate [2] 1>2",
         "ScheduleDeletion [] 2>2",
         "Restore [] 2>2",
+        "Configure [] 2>2",
         "Move [] 2>2",
     ];
     assert_events(&cluster, "scaleway", &expected).await;
