@@ -6,10 +6,22 @@ import type { SecretInfo, SecretRef } from "../../api/secrets";
 /** The secret's recent events, newest first. */
 export async function loadEvents({ namespace, mount, name }: SecretRef, signal: AbortSignal): Promise<SecretEvent[]> {
   const page = await listHistory({ secrets: { location: { namespace, mount }, name }, limit: 200 }, signal);
+  for (const change of page.changes) forgetImportedActivations(change.events.flatMap(({ secret }) => secret ?? []));
   const events = page.changes.flatMap((change) => change.events).sort((left, right) => right.time_ms - left.time_ms);
   const named = events.flatMap(({ secret }) => (secret?.name === name ? secret : []));
   // Other secrets have had the name too.
   return named.filter(({ id }) => id === named[0]?.id);
+}
+
+/** An import puts several versions in one change. Those that it stages may have been active at the source. */
+function forgetImportedActivations(change: SecretEvent[]): void {
+  const puts = change.filter(({ action }) => action === "put");
+  if (puts.length < 2) return;
+  for (const put of puts) {
+    if (put.active_after === put.active_before) put.active_after = null;
+    put.active_before = null;
+    put.is_new = false;
+  }
 }
 
 /**

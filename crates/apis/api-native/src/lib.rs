@@ -253,7 +253,11 @@ fn add_operator_routes(routes: Routes) -> Routes {
         .route("seal/slots/remove", Operate, post(seal_slots::remove))
         .route("mounts/removed", Operate, get(mounts::list_removed))
         .route("mounts/restore", Operate, post(mounts::restore))
-        .route("namespaces/removed", Operate, get(mounts::list_removed_namespaces))
+        .route(
+            "namespaces/removed",
+            Operate,
+            get(mounts::list_removed_namespaces),
+        )
         .route("namespaces/restore", Operate, post(mounts::restore_namespace))
         .route("history/retention", Operate, post(history::retention))
 }

@@ -302,7 +302,7 @@ pub struct HistoryGap {
     /// `None`: since the cluster was created.
     pub from_ms: Option<u64>,
     pub until_ms: u64,
-    /// `upgrade`, `age`, `size`, `restore` or `unreadable`.
+    /// `upgrade`, `age`, `size`, `restore`, `misdated` or `unreadable`.
     pub cause: String,
     /// A sentence for people, with those times.
     pub message: String,

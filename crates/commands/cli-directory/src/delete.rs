@@ -33,9 +33,9 @@ impl Deletion {
                 }
                 return self.if_exists.on_missing(error, format);
             }
-            let mut plan = Plan::new(&scope);
+            let (mut plan, lacks_versions) = (Plan::new(&scope), scope.lacks_versions().await);
             for (relative, secret) in &secrets {
-                let (operation, note) = step(secret, self.is_permanent);
+                let (operation, note) = step(secret, self.is_permanent, lacks_versions);
                 plan.add(relative, operation, note);
             }
             plan.run(self.review, format).await
@@ -44,13 +44,16 @@ impl Deletion {
 }
 
 /// The operation that deletes a secret, and its note in the plan.
-pub(crate) fn step(secret: &Secret, is_permanent: bool) -> (Operation<'_>, String) {
+pub(crate) fn step(secret: &Secret, is_permanent: bool, lacks_versions: bool) -> (Operation<'_>, String) {
     if !is_permanent && !secret.has_undeleted_active_version() {
         (Operation::Unchanged, String::new())
     } else if secret.info.description.is_protected {
         (Operation::Blocked, "it is protected from deletion".to_owned())
     } else if is_permanent {
         (Operation::Destroy(secret), secret.version_count())
+    } else if lacks_versions {
+        let note = "a KV v1 mount cannot restore it; `conclave secret destroy` deletes it for good";
+        (Operation::Blocked, note.to_owned())
     } else {
         (
             Operation::SoftDelete(secret),

@@ -230,7 +230,7 @@ impl Session {
         self.scope.read_values(current.iter_mut()).await?;
         self.edited = edited;
 
-        let mut plan = Plan::new(&self.scope);
+        let (mut plan, lacks_versions) = (Plan::new(&self.scope), self.scope.lacks_versions().await);
         for relative in &self.edited {
             let (original, secret) = (self.original.get(relative), current.get(relative));
             let (operation, note) = match (wanted(relative), secret) {
@@ -242,7 +242,7 @@ impl Session {
                 (None, Some(secret))
                     if self.shown.contains(relative) || original.and_then(Secret::active).is_none() =>
                 {
-                    delete::step(secret, false)
+                    delete::step(secret, false, lacks_versions)
                 }
                 (None, _) => (Operation::Unchanged, String::new()),
             };

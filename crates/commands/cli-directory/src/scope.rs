@@ -134,6 +134,15 @@ impl Scope {
                 .any(|mount| selects(own, mount) && selects(other, mount))
     }
 
+    /// Whether its mount is known to be KV v1, where a deletion is final.
+    pub(crate) async fn lacks_versions(&self) -> bool {
+        let location = self.store.location();
+        let mounts = kv_mounts(&self.client, location).await;
+        mounts
+            .iter()
+            .any(|mount| selects(location, mount) && mount.kv_version == Some(1) && !mount.is_default)
+    }
+
     /// Describes all secrets. A directory that is only partly visible is an error, because the command would miss some.
     pub(crate) async fn describe_all(&self) -> Result<Secrets, CliError> {
         if !self.is_directory() {

@@ -46,13 +46,20 @@ impl ObjectHistory {
     /// Prints the changes of the objects that the name stands for, each given by its kind and name.
     pub async fn print(&self, objects: &[(&str, &str)], format: Format) -> Result<(), CliError> {
         let namespace = self.scope.namespace()?.unwrap_or_default();
-        let queries = objects.iter().map(|&(kind, name)| HistoryQuery {
-            configuration: Some(ConfigurationFilter {
-                namespace: Some(namespace.clone()),
-                kind: Some(kind.to_owned()),
-                name: Some(name.to_owned()),
-                ..ConfigurationFilter::default()
-            }),
+        let filter = |kind: &str, name: Option<&str>, mount: Option<&str>| ConfigurationFilter {
+            namespace: Some(namespace.clone()),
+            kind: Some(kind.to_owned()),
+            name: name.map(str::to_owned),
+            mount: mount.map(str::to_owned),
+            ..ConfigurationFilter::default()
+        };
+        let filters = objects.iter().flat_map(|&(kind, name)| {
+            // Some of a mount's settings are objects inside it.
+            let settings = (kind == "mount").then(|| filter("settings", None, Some(name)));
+            [filter(kind, Some(name), None)].into_iter().chain(settings)
+        });
+        let queries = filters.map(|filter| HistoryQuery {
+            configuration: Some(filter),
             ..self.extent.query()
         });
         let changes = Changes::read(&self.scope.connection.client()?, queries, self.extent.limit).await?;

@@ -62,7 +62,12 @@ impl PreviousVersion {
             let mut page: Vec<_> = page
                 .changes
                 .into_iter()
-                .flat_map(|change| change.events)
+                .flat_map(|mut change| {
+                    forget_imported_activations(
+                        change.events.iter_mut().filter_map(|event| event.secret.as_mut()),
+                    );
+                    change.events
+                })
                 .collect();
             page.sort_by_key(|event| Reverse(event.time_ms));
             for (time_ms, event) in page
@@ -126,25 +131,55 @@ impl PreviousVersion {
     }
 }
 
+/// An import puts several versions in one change. Those that it stages may have been active at the source, so what was
+/// active before it counts as unknown.
+fn forget_imported_activations<'a>(change: impl Iterator<Item = &'a mut SecretEvent>) {
+    let puts: Vec<_> = change.filter(|event| event.action == SecretAction::Put).collect();
+    if puts.len() < 2 {
+        return;
+    }
+    for put in puts {
+        if put.active_after == put.active_before {
+            put.active_after = None;
+        }
+        (put.active_before, put.is_new) = (None, false);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// `actives` has the active version before the first event, or 0 for a new secret, and then after each event.
-    fn previous(actives: &[u32], readable: &[u32]) -> PreviousVersion {
+    fn events(action: SecretAction, actives: &[u32]) -> Vec<SecretEvent> {
         let event = |pair: &[u32]| SecretEvent {
             id: String::new(),
             location: None,
             name: String::new(),
             previous_name: None,
-            action: SecretAction::Activate,
+            action,
             is_new: pair[0] == 0,
             versions: Vec::new(),
             active_before: Some(pair[0]).filter(|&version| version > 0),
             active_after: Some(pair[1]),
         };
-        let events: Vec<SecretEvent> = actives.windows(2).rev().map(event).collect();
+        actives.windows(2).rev().map(event).collect()
+    }
+
+    fn previous(actives: &[u32], readable: &[u32]) -> PreviousVersion {
+        let events = events(SecretAction::Activate, actives);
         PreviousVersion::from_events(&events, actives[actives.len() - 1], readable)
+    }
+
+    #[test]
+    fn a_version_that_an_import_staged_may_have_been_active() {
+        let mut import = events(SecretAction::Put, &[1, 1, 3]);
+        forget_imported_activations(import.iter_mut());
+        import.extend(events(SecretAction::Put, &[0, 1]));
+        assert_eq!(
+            PreviousVersion::from_events(&import, 3, &[1, 2, 3]),
+            PreviousVersion::Unknown
+        );
     }
 
     #[test]

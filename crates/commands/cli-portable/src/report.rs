@@ -8,7 +8,6 @@ use crate::{
         coverage::{print_coverage, print_default_mount_note, print_notice},
         rows::{RowFormat, RowFormatArgs, RowWriter},
         selection::{EntryFilterArgs, MountArgs},
-        time::Period,
     },
     connection::Connection,
     output::Format,
@@ -16,6 +15,7 @@ use crate::{
     units::{parse_duration, to_ms},
 };
 use clap::{Args, Subcommand};
+use conclave_cli_io::period::Period;
 use conclave_client::{Client, ClientError};
 use conclave_proto::audit_search::AuditSearchRequest;
 use conclave_proto::reports::{

@@ -131,7 +131,11 @@ async fn namespaces_are_nested_and_keep_their_objects_apart() {
     );
 
     admin.expect("namespace remove eu --yes", 5, &["contains eu/prod"]);
-    admin.expect("namespace remove eu/prod", 2, &["apps/", "namespace restore eu/prod"]);
+    admin.expect(
+        "namespace remove eu/prod",
+        2,
+        &["apps/", "namespace restore eu/prod"],
+    );
     admin.succeed("namespace remove prod --namespace eu --yes");
     local.expect("token show", 4, &["expired or revoked"]);
     admin.expect("namespace remove eu/prod --yes", 3, &["no namespace eu/prod"]);

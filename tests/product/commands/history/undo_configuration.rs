@@ -109,3 +109,34 @@ async fn a_task_is_undone_whole_or_not_at_all() {
     admin.expect(&undo_last(&admin), 0, &["would gain"]);
     assert_eq!(admin.json("team show web"), team);
 }
+
+#[tokio::test]
+async fn the_settings_of_a_kv_mount_have_a_history_and_return() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("api write sys/mounts/team type=kv-v2");
+    for mount in ["team", "secret"] {
+        let read = format!("api read {mount}/config");
+        admin.succeed(&format!("api write {mount}/config delete_version_after=90m"));
+        let settings = admin.json(&read)["data"].take();
+        admin.succeed(&format!(
+            "api write {mount}/config max_versions=1 delete_version_after=1h"
+        ));
+        admin.expect(&format!("mount history {mount}"), 0, &["max_versions", "3600s"]);
+        admin.succeed(&undo_last(&admin));
+        assert_eq!(admin.json(&read)["data"], settings);
+    }
+}
+
+#[tokio::test]
+async fn access_that_is_not_evaluated_is_reported_as_unknown() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create approle");
+    admin.succeed("api write auth/approle/role/web token_policies=web");
+    admin.succeed("api write auth/approle/role/web secret_id_bound_cidrs=10.0.0.0/8");
+    admin.expect(&undo_last(&admin), 0, &["Unknown: Whom the fields of role web"]);
+    write_policy(&admin, "direct", "web");
+    write_policy(&admin, "direct", "other");
+    admin.expect(&undo_last(&admin), 0, &["Unknown: What tokens"]);
+}

@@ -66,8 +66,11 @@ impl Locations {
                 namespace: home.clone(),
                 store: StoreName::new(accessor).ok()?,
             };
-            Some(self.mounts.get(&store)?.live.as_ref()?.path.as_str())
+            self.mounts.get(&store)?.live.as_ref()
         });
+        // A KV mount can have moved to another namespace.
+        let namespace = mount.flatten().map_or(namespace, |mount| &mount.namespace.path);
+        let mount = mount.map(|mount| Some(mount?.path.as_str()));
         ObjectLocation {
             namespace: Some(namespace),
             mount: mount.flatten(),
@@ -157,7 +160,11 @@ pub(super) fn author(details: &PlainRecord) -> HistoryAuthor {
     let identity = details.identity.as_deref();
     let name = identity.map(ToString::to_string).filter(|name| !name.is_empty());
     HistoryAuthor {
-        name: name.unwrap_or_else(|| details.principal.clone()),
+        name: match &name {
+            // A token without a name of its own acts for its creator.
+            Some(name) => name.strip_prefix("via ").unwrap_or(name).to_owned(),
+            None => details.principal.clone(),
+        },
         principal: details.principal.clone(),
         identity: identity.cloned(),
         api: details.api.clone(),

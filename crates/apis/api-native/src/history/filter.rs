@@ -192,8 +192,14 @@ impl<'a> EventFilter<'a> {
                 && filter.name.as_deref().is_none_or(has_name)
         };
         let is_visible = |restriction: &Restriction| {
-            let path = location.namespace.zip(location.path.as_deref());
-            path.is_some_and(|(namespace, path)| (restriction.is_readable)(namespace, path))
+            let path_by_name = match object.kind.as_str() {
+                "group" => Some(format!("identity/group/name/{}", object.name)),
+                "person" => Some(format!("identity/entity/name/{}", object.name)),
+                _ => None,
+            };
+            let mut paths = location.path.iter().chain(&path_by_name);
+            let namespace = location.namespace;
+            namespace.is_some_and(|namespace| paths.any(|path| (restriction.is_readable)(namespace, path)))
         };
         self.query.configuration.as_ref().is_none_or(is_selected)
             && self.restriction.as_ref().is_none_or(is_visible)

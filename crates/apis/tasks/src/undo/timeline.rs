@@ -277,9 +277,13 @@ impl Events {
             report.warnings.push(warning.to_owned());
         }
         for gap in self.gaps.iter().filter(|gap| gap.until_ms > since_ms) {
-            // A restore discards the changes together with their history.
-            let is_harmless =
-                gap.cause == "restore" && gap.from_ms.is_some_and(|from_ms| from_ms >= since_ms);
+            let is_harmless = match gap.cause.as_str() {
+                // A restore discards the changes together with their history.
+                "restore" => gap.from_ms.is_some_and(|from_ms| from_ms >= since_ms),
+                // Events keep their order, and a change is not selected by its date.
+                "misdated" => change.is_some(),
+                _ => false,
+            };
             match change {
                 _ if is_harmless => report.warnings.push(gap.message.clone()),
                 Some(change) => report.obstacles.push(obstacle(

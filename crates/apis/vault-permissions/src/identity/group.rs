@@ -147,8 +147,8 @@ impl Record for Group {
         Some(match field {
             MEMBER_ENTITIES => draft
                 .peek::<Entity>(namespace, &EntityKey::Id(id).path())?
-                .name
-                .clone(),
+                .verified_name()
+                .to_owned(),
             _ => draft.peek::<Self>(namespace, id)?.name.clone(),
         })
     }

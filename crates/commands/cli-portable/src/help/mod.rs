@@ -16,7 +16,10 @@ type Group = (&'static str, &'static str);
 
 /// The commands of `conclave --help`.
 const DAILY_GROUPS: &[Group] = &[
-    ("Every day", "login list get put edit run secret import history undo"),
+    (
+        "Every day",
+        "login list get put edit run secret import history undo",
+    ),
     ("Access", "team app user policy token"),
     ("Keys, certificates and databases", "transit pki ssh database"),
     ("Operations", "status doctor audit init dev"),

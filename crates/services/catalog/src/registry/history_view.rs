@@ -89,7 +89,7 @@ impl RecordChange {
     const NAMED_MEMBERS_MAX: usize = 1_000;
 
     /// Compares two views. `before` is `None` if the stored record is corrupt.
-    pub(super) fn new(
+    pub fn new(
         namespace: &NamespacePath,
         name_key: NameKey,
         before: Option<Option<HistoryView>>,

@@ -9,6 +9,7 @@ use super::{
     cas_retry::ConflictBackoff,
 };
 use conclave_audit::Subject;
+use conclave_catalog::registry::{HistoryView, RecordChange};
 use conclave_cluster::{
     apply::{CHECKED_RETENTION, FETCH},
     command::{Create, Operation, Precondition, SecretRef, StepRejection},
@@ -21,6 +22,7 @@ use conclave_types::{
     name::StorePath,
     random::random_bytes,
 };
+use serde_json::json;
 use std::io;
 use tokio::time::Instant;
 
@@ -85,6 +87,14 @@ impl Operations {
                 // A node that predates this state machine version would ignore the option.
                 self.wait_briefly_for_version(CHECKED_RETENTION, deadline).await?;
             }
+            let (before, after) = (stored_settings.settings().view(store), settings.view(store));
+            let record_change = RecordChange::new(
+                &store.namespace,
+                name_key,
+                Some(Some(before)),
+                Some(after),
+                &|_, _| None,
+            );
             let settings = SecretSettings::from(settings);
             let mut step = call.step(match stored_settings {
                 StoredSettings::Nothing => Operation::Create {
@@ -105,6 +115,9 @@ impl Operations {
             });
             if let StoredSettings::Settings { secret, revision, .. } = stored_settings {
                 step.preconditions = vec![Precondition::AtRevision { secret, revision }];
+            }
+            if let Some(record_change) = record_change {
+                self.add_history(caller, &call.keyring, &mut step, record_change)?;
             }
             let response = call.propose_steps(vec![step]).await?;
             let applied = LogPosition::from(&response);
@@ -306,6 +319,21 @@ impl EffectiveSettings {
 }
 
 impl StoreSettings {
+    /// The settings for history, as the mount's `config` route takes them.
+    fn view(&self, store: &StorePath) -> HistoryView {
+        let lifetime = match self.lifetime_ms.unwrap_or(0) {
+            lifetime_ms if lifetime_ms % 1_000 == 0 => format!("{}s", lifetime_ms / 1_000),
+            lifetime_ms => format!("{lifetime_ms}ms"),
+        };
+        let fields = json!({
+            "max_versions": self.keep_versions.unwrap_or(0),
+            "cas_required": self.check_and_set_required,
+            "delete_version_after": lifetime,
+            "apply_to_setec": self.applies_to_setec,
+        });
+        HistoryView::new("settings", "config", "config".to_owned(), fields).in_mount(store.store.as_str())
+    }
+
     /// Whether a rule is set that setec's writes do not obey.
     pub fn exempts_setec(&self) -> bool {
         !self.applies_to_setec && *self != Self::default()

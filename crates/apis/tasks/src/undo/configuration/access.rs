@@ -1,6 +1,6 @@
 //! Finds out who gains and who loses what by the steps, before they are executed.
 
-use super::{Fields, ObjectStep, list_of, members};
+use super::{Fields, ObjectStep, list_of, members, without};
 use crate::{Api, effective, setup::objects::ENDS_FIELD};
 use conclave_proto::tasks::effective::{
     AccessChange, AccessChanges, AccessHolder, AccessQuery, ChangeQuery, GroupChange, PolicyChange,
@@ -18,12 +18,22 @@ pub(in crate::undo) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> 
     for step in steps {
         let mut query = ChangeQuery::default();
         match step.kind.as_str() {
-            "policy" | "password policy" => continue,
+            "policy" => {
+                result.unknown.insert(format!(
+                    "What tokens that were created with {} gain or lose; `conclave policy holders` counts them",
+                    step.subject
+                ));
+                continue;
+            }
+            "password policy" => continue,
             "group" => query.group = Some(group_change(step)),
             "role" | "user" if step.path.starts_with("auth/") => {
                 let role = |fields: &Option<Fields>| fields.clone().map(Value::Object);
                 let roles = [role(&step.current), role(&step.target)];
                 query.role = Some(roles.map(|role| effective::role_query(&step.path, role.as_ref())));
+                if changes_more_than_policies(step) {
+                    result.unknown.insert(unknown_admission(step));
+                }
             }
             _ => {
                 others.push(step);
@@ -103,10 +113,8 @@ async fn add_policies_of(api: &Api, step: &ObjectStep, result: &mut AccessChange
             result.unknown.extend(access.unknown);
         }
     }
-    if current == target && step.kind != "person" {
-        result
-            .unknown
-            .insert(format!("Whom the fields of {} admit, and to what", step.subject));
+    if (current == target || changes_more_than_policies(step)) && step.kind != "person" {
+        result.unknown.insert(unknown_admission(step));
     }
     if !(change.gains.is_empty() && change.loses.is_empty()) {
         change.who.push(AccessHolder {
@@ -116,6 +124,16 @@ async fn add_policies_of(api: &Api, step: &ObjectStep, result: &mut AccessChange
         });
         result.changes.push(change);
     }
+}
+
+fn changes_more_than_policies(step: &ObjectStep) -> bool {
+    let other_fields = |fields: &Fields| without(fields, &["policies", "token_policies", "value"]);
+    let both = step.current.as_ref().zip(step.target.as_ref());
+    both.is_some_and(|(current, target)| other_fields(current) != other_fields(target))
+}
+
+fn unknown_admission(step: &ObjectStep) -> String {
+    format!("Whom the fields of {} admit, and to what", step.subject)
 }
 
 fn policy_names(fields: &Fields) -> Vec<String> {

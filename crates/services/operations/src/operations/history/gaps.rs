@@ -1,6 +1,7 @@
 //! Finds the periods about which history knows nothing.
 
 use super::HistorySelection;
+use conclave_audit::misdated_gaps;
 use conclave_cluster::{
     apply::CLUSTER_SETTINGS,
     state::{HistoryLane, HistoryPosition, HistoryRange, StateView},
@@ -84,6 +85,18 @@ pub(super) fn find(view: &StateView, selection: &HistorySelection) -> io::Result
         })?;
         let reason = "the cluster was restored or recovered, which discards later changes and their history";
         add(last_change_ms, restored_ms, "restore", reason);
+    }
+    let since_ms = Some(selection.since_ms).filter(|&since_ms| since_ms > 0);
+    let until_ms = Some(selection.until_ms).filter(|&until_ms| until_ms < u64::MAX);
+    let calendar = view.calendar();
+    let [since_ms, until_ms] = [since_ms, until_ms].map(|time_ms| calendar.date_bound_ms(time_ms));
+    for gap in misdated_gaps(calendar, since_ms, until_ms) {
+        gaps.push(HistoryGap {
+            from_ms: gap.since_ms,
+            until_ms: gap.until_ms.unwrap_or(u64::MAX),
+            cause: "misdated".to_owned(),
+            message: gap.text,
+        });
     }
     Ok(gaps)
 }

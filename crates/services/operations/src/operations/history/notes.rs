@@ -30,15 +30,9 @@ impl Operations {
         let Plan {
             steps, mut changes, ..
         } = plan;
-        if let Some(required_state) = caller
-            .change
-            .as_ref()
-            .and_then(|change| change.if_state.as_deref())
-        {
-            changes
-                .values()
-                .try_for_each(|change| check_state(keyring, change, required_state))?;
-        }
+        changes
+            .values()
+            .try_for_each(|change| check_state(keyring, change, caller))?;
         if self.cluster.state_machine_version() < CLUSTER_SETTINGS {
             changes.clear();
         }
@@ -64,10 +58,33 @@ impl Operations {
         });
         Ok(steps.collect())
     }
+
+    /// Like [`Self::steps_of_plan`], for a step that changes configuration outside the registry.
+    pub(in crate::operations) fn add_history(
+        &self,
+        caller: &Caller,
+        keyring: &Keyring,
+        step: &mut Step,
+        change: RecordChange,
+    ) -> Result<(), OperationError> {
+        check_state(keyring, &change, caller)?;
+        if self.cluster.state_machine_version() >= CLUSTER_SETTINGS
+            && let Some(stub) = &mut step.audit
+        {
+            let (tag, mut remaining_bytes) = (change.object, CONTENT_BYTES_MAX);
+            let object = describe(keyring, change, &mut remaining_bytes);
+            NoteContent::attach(stub, keyring, caller, object.map(|object| (tag, object)));
+        }
+        Ok(())
+    }
 }
 
 /// The step has a precondition on the record that `change` starts from, so this check holds when it is applied.
-fn check_state(keyring: &Keyring, change: &RecordChange, required_state: &str) -> Result<(), OperationError> {
+fn check_state(keyring: &Keyring, change: &RecordChange, caller: &Caller) -> Result<(), OperationError> {
+    let options = caller.change.as_ref();
+    let Some(required_state) = options.and_then(|options| options.if_state.as_deref()) else {
+        return Ok(());
+    };
     let (state, object_digits) = (
         state_of(keyring, change, change.before.as_ref()),
         ChangeOptions::STATE_DIGITS / 2,
