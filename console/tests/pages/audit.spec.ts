@@ -92,7 +92,7 @@ test("the page opens on reads and changes, in sentences, and says what it covers
   await visit(page, `/audit?identity=${accessor}`);
   const deeds = rows(page).locator(".entry-deed");
   await expect(deeds).toHaveText([
-    "saved the policy audit-words",
+    "saved the policy audit-words (created)",
     "destroyed version 1 of audit-words/db",
     "read audit-words/db version 1",
     "wrote audit-words/db version 1",

@@ -60,7 +60,12 @@ export function describeEntry(entry: AuditEntry, isSecretKnown = false): Sentenc
       ? text.replace(/^[\w-]+/, (verb) => PAST[verb] ?? verb.replace(/e?$/, "ed"))
       : `tried to ${text}`;
   const [before = "", after] = conjugated.split("#");
-  return { before, name, after, note: [note, entry.summary].filter(Boolean).join("; ") || undefined };
+  return {
+    before,
+    name,
+    after,
+    note: [note, entry.summary && `(${entry.summary})`].filter(Boolean).join(" ") || undefined,
+  };
 }
 
 const SECRET_PHRASES: Record<string, string> = {
