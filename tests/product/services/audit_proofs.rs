@@ -546,6 +546,36 @@ async fn a_hole_that_the_external_archiver_cannot_repair_pauses_pruning() {
     .await;
 }
 
+#[tokio::test]
+async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
+    let builder = TestCluster::builder().nodes(1);
+    let cluster = builder.setting("audit.at_limit", "prune-archived").start().await;
+    let directory = cluster.path().join("archive");
+    let archive = ["audit", "archive", directory.to_str().expect("a path in UTF-8")];
+    let client = cluster.client();
+    client.put("a", b"value").await.expect("a put");
+    // So many are archived that the archive seems to keep up.
+    for _ in 0..100 {
+        client.get("a").await.expect("a get");
+    }
+    cluster.succeed(&archive);
+    fs::remove_dir_all(&directory).expect("it is removed");
+    fs::create_dir(&directory).expect("an empty directory");
+    assert!(!cluster.run(&archive).status.success());
+    cluster.succeed(&["audit", "limit", "--max-size", "16KiB", "--yes"]);
+    eventually("status says why reads fail", TIMEOUT, async || {
+        for _ in 0..10 {
+            cluster.run(&["get", "a"]);
+        }
+        let output = cluster.run(&["status"]);
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let is_reported = text.contains("rejected now") && text.contains("pruning is paused");
+        is_reported.then_some(()).ok_or(text)
+    })
+    .await;
+    assert!(!cluster.run(&["get", "a"]).status.success());
+}
+
 /// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and
 /// cannot remove the last entries undetected.
 #[tokio::test]

@@ -9,6 +9,7 @@ use super::{
     output::{Format, table},
 };
 use clap::Args;
+use conclave_audit_retention::AuditLimitAction;
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{NodeRole, Standbys, Status as NodeStatus};
 use serde_json::json;
@@ -368,6 +369,9 @@ pub(super) fn node_warnings(response: &Result<NodeStatus, ClientError>) -> Vec<S
             "secret reads are rejected {when} {} bytes ({} used; {} of {} entries are archived)",
             status.audit_limit_bytes, status.audit_bytes, status.audit_archived_records, status.audit_records
         ));
+        if full_in_ms == 0 && status.audit_at_limit == AuditLimitAction::PruneArchived {
+            notes.push("pruning is paused until the archive is written and passes its check".to_owned());
+        }
     }
     if status.out_of_space {
         notes.push(format!("no space: {} bytes are free", status.free_bytes));

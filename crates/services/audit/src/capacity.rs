@@ -2,6 +2,7 @@
 //! operators long before secret reads are rejected.
 
 use conclave_cluster::{
+    apply::PruningGate,
     command::AuditLimitAction,
     state::{AuditFilter, StateView},
     time::{Clocks, SystemClocks},
@@ -46,10 +47,13 @@ impl AuditCapacity {
         let oldest = view.audit(&AuditFilter::default(), None, 1, false)?.records;
         let since_ms = oldest.first().map_or(0, |(_, oldest)| oldest.time_ms);
         let bytes_per_ms = audit.bytes as f64 / view.time_ms().saturating_sub(since_ms).max(1) as f64;
+        let is_paused =
+            PruningGate::of(view)?.is_some_and(|gate| gate.is_overdue(audit.bytes, retention.limit_bytes));
         // The fraction that may not be pruned. Archived entries are pruned when space is needed.
         let unprunable_fraction = match retention.at_limit {
             AuditLimitAction::PruneOldest => None,
             AuditLimitAction::RefuseDisclosures => Some(1.0),
+            AuditLimitAction::PruneArchived if is_paused => Some(1.0),
             AuditLimitAction::PruneArchived => {
                 let unarchived_records = records.saturating_sub(archived_records).min(audit.records);
                 Some(unarchived_records as f64 / audit.records.max(1) as f64)

@@ -32,6 +32,11 @@ impl PruningGate {
         view.get(Table::Meta, PRUNING_GATE_KEY)
     }
 
+    /// Whether a log of this size has outgrown the closed gate, so that secret reads are rejected.
+    pub fn is_overdue(self, log_bytes: u64, limit_bytes: u64) -> bool {
+        !self.is_open && log_bytes.saturating_sub(self.log_bytes.max(limit_bytes)) >= limit_bytes / 2
+    }
+
     /// The first Raft entry whose audit entries must stay.
     pub(crate) fn first_retained_index(gate: Option<Self>, archived_before: u64) -> u64 {
         match gate {
@@ -90,13 +95,7 @@ pub(super) fn note_new_limit(machine: &mut Machine<'_, '_>) -> io::Result<()> {
 /// Whether a full log has grown by half of its limit, plus `headroom_bytes`, behind the closed gate. Until then, waiting for the
 /// gate rejects no request.
 pub(super) fn is_overdue(machine: &Machine<'_, '_>, headroom_bytes: u64) -> io::Result<bool> {
-    let limit_bytes = machine.meta.retention.limit_bytes;
-    Ok(load(machine)?.is_some_and(|gate| {
-        let growth_bytes = machine
-            .meta
-            .audit
-            .bytes
-            .saturating_sub(gate.log_bytes.max(limit_bytes));
-        !gate.is_open && growth_bytes >= limit_bytes / 2 + headroom_bytes
-    }))
+    let (log_bytes, limit_bytes) = (machine.meta.audit.bytes, machine.meta.retention.limit_bytes);
+    Ok(load(machine)?
+        .is_some_and(|gate| gate.is_overdue(log_bytes.saturating_sub(headroom_bytes), limit_bytes)))
 }
