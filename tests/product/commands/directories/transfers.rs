@@ -44,7 +44,9 @@ async fn a_move_keeps_versions_and_overwrites_nothing() {
     cli.expect("get old/a", 3, &[]);
 
     cli.succeed("move new/sub/b other/ --yes");
-    cli.expect("move old/ new/ --yes", 0, &["1 secret changed"]);
+    // A client that polls `new/sub/b` would take another value for the version 1 that it has.
+    cli.expect("move old/ new/ --yes", 5, &["same version numbers"]);
+    assert_eq!(cli.succeed("get old/sub/b"), "b");
     assert_eq!(cli.succeed("get other/b"), "theirs");
     assert_eq!(cli.succeed("get older/c"), "c");
     cli.expect("move new/ new/inner/ --yes", 5, &["inside"]);
