@@ -83,7 +83,9 @@ impl Truth {
                             .flat_map(|ids| ids.keys().cloned())
                     };
                     truth.member_ids.extend(ids("added"));
-                    ids("removed").for_each(|id| drop(truth.member_ids.remove(&id)));
+                    for id in ids("removed") {
+                        truth.member_ids.remove(&id);
+                    }
                 }
                 _ => {}
             }

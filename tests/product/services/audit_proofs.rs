@@ -556,7 +556,7 @@ async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
     client.put("a", b"value").await.expect("a put");
     // So many are archived that the archive seems to keep up.
     for _ in 0..100 {
-        client.get("a").await.expect("a get");
+        client.get("a", None).await.expect("a get");
     }
     cluster.succeed(&archive);
     fs::remove_dir_all(&directory).expect("it is removed");
