@@ -81,7 +81,7 @@ impl Api {
     }
 
     /// The same client, whose change has this title in history.
-    pub(crate) fn titled(self, title: String) -> Self {
+    pub fn titled(self, title: String) -> Self {
         Self {
             change_title: Some(title),
             ..self
@@ -89,7 +89,7 @@ impl Api {
     }
 
     /// The same client, whose writes require that an object is as an event in history left it.
-    pub(crate) fn if_state(&self, state: &str) -> Self {
+    pub fn if_state(&self, state: &str) -> Self {
         Self {
             if_state: Some(state.to_owned()),
             ..self.clone()

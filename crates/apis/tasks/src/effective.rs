@@ -64,7 +64,7 @@ pub(crate) async fn of_role(api: &Api, path: &str, tokens: BTreeSet<TokenQuery>)
     }
 }
 
-pub(crate) async fn access(api: &Api, query: &AccessQuery) -> EffectiveAccess {
+pub async fn access(api: &Api, query: &AccessQuery) -> EffectiveAccess {
     try_access(api, query).await.unwrap_or_else(unknown_access)
 }
 
@@ -73,13 +73,13 @@ pub(crate) async fn try_access(api: &Api, query: &AccessQuery) -> Result<Effecti
 }
 
 /// Call it before making the change.
-pub(crate) async fn changes(api: &Api, query: &ChangeQuery) -> AccessChanges {
+pub async fn changes(api: &Api, query: &ChangeQuery) -> AccessChanges {
     let result = send(api, CHANGES_PATH, json!(query)).await;
     result.unwrap_or_else(|error| AccessChanges::unknown_because(&error.message))
 }
 
 /// `role` has the fields of a read or write, and is `None` if the role does not exist.
-pub(crate) fn role_query(path: &str, role: Option<&Value>) -> RoleQuery {
+pub fn role_query(path: &str, role: Option<&Value>) -> RoleQuery {
     let mut query = RoleQuery {
         path: path.to_owned(),
         ..RoleQuery::default()

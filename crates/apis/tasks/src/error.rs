@@ -40,7 +40,7 @@ impl TaskError {
     }
 
     /// The denial of a task that has changed nothing.
-    pub(crate) fn lacking(missing: Vec<MissingPermission>) -> Self {
+    pub fn lacking(missing: Vec<MissingPermission>) -> Self {
         let describe = |permission: &MissingPermission| {
             format!("{} on {}", permission.capabilities.join(" and "), permission.path)
         };

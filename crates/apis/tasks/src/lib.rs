@@ -11,7 +11,6 @@
 //! | `pki` | sets up CAs and a role, and renews an intermediate |
 //! | `database` | connects a database, and sets up its roles |
 //! | `share` | shares a value once |
-//! | `undo` | reverses a change in history |
 //! | `effective` | asks for effective access, and for the effect of a change |
 //! | `error` | why a task failed, and what it had done by then |
 //! | `permissions` | checks all permissions before the first change |
@@ -23,7 +22,7 @@
 pub mod api;
 pub mod apps;
 pub mod database;
-mod effective;
+pub mod effective;
 mod error;
 pub mod node;
 pub mod people;
@@ -33,7 +32,10 @@ mod setup;
 pub mod share;
 pub mod sso;
 pub mod teams;
-pub mod undo;
 
 pub use api::Api;
 pub use error::TaskError;
+pub use setup::{
+    objects::{ENDS_FIELD, GROUPS_PATH, digest_of, digest_text},
+    record::managed_paths,
+};

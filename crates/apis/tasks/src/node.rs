@@ -57,7 +57,7 @@ impl Facts {
         self.state_machine_version >= CLUSTER_SETTINGS
     }
 
-    pub(crate) fn require_version_15(&self, feature: &str) -> Result<(), TaskError> {
+    pub fn require_version_15(&self, feature: &str) -> Result<(), TaskError> {
         match self.has_version_15() {
             true => Ok(()),
             false => Err(TaskError::invalid(format!(

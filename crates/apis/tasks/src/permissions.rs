@@ -111,7 +111,7 @@ impl Permissions {
 }
 
 /// The result of a read that the task can do without. `None` if it was denied.
-pub(crate) fn unless_denied<T>(result: Result<T, TaskError>) -> Result<Option<T>, TaskError> {
+pub fn unless_denied<T>(result: Result<T, TaskError>) -> Result<Option<T>, TaskError> {
     match result {
         Err(error) if error.is_denied() && error.reason != Reason::InvalidToken => Ok(None),
         result => result.map(Some),

@@ -52,7 +52,7 @@ pub(crate) fn step(secret: &Secret, is_permanent: bool, lacks_versions: bool) ->
     } else if is_permanent {
         (Operation::Destroy(secret), secret.version_count())
     } else if lacks_versions {
-        let note = "a KV v1 mount cannot restore it; `conclave secret destroy` deletes it for good";
+        let note = "a KV v1 mount cannot restore it; `conclave secret destroy` deletes it permanently";
         (Operation::Blocked, note.to_owned())
     } else {
         (

@@ -41,6 +41,8 @@ fn equivalences(secret: &str) -> Vec<Equivalence> {
         change("undelete"),
         change("destroy"),
     ];
+    let all_and_delete = [all.clone(), delete()].concat();
+    let moved = format!("{secret}-moved");
     vec![
         ("store/get", json!({"secrets": [{"name": secret}]}), vec![read()]),
         (
@@ -70,6 +72,16 @@ fn equivalences(secret: &str) -> Vec<Equivalence> {
         ),
         ("store/undelete", some, vec![change("undelete")]),
         ("store/destroy-version", first, vec![change("destroy")]),
+        (
+            "store/move",
+            json!({"secret": secret, "to": moved}),
+            all_and_delete.clone(),
+        ),
+        (
+            "store/move",
+            json!({"secret": moved, "to": secret}),
+            all_and_delete,
+        ),
         ("store/delete", named.clone(), delete()),
         ("secrets/delete", named, delete()),
     ]

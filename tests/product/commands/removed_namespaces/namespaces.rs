@@ -144,10 +144,8 @@ async fn a_child_needs_a_parent_and_a_free_path() {
     admin.succeed("namespace restore eu/prod");
     let token = admin.succeed("token create --policy default --namespace eu/prod");
     admin.with_token(token.trim()).succeed("token show");
-    assert_eq!(
-        admin.json("namespace history eu/prod")["changes"]
-            .as_array()
-            .map(Vec::len),
-        Some(3)
-    );
+    // Its creation and deletion are changes of the deleted parent, not of the new one.
+    let changes = admin.json("namespace history eu/prod")["changes"].take();
+    assert_eq!(changes.as_array().map(Vec::len), Some(1));
+    admin.expect("history", 0, &["prod in a deleted namespace"]);
 }

@@ -16,8 +16,9 @@ use axum::{
 use conclave_api::{ApiResponse, AppState, middleware::Routes};
 use conclave_cluster::model::Action;
 use conclave_service::operations::ApiKind;
-use conclave_tasks::{Api, TaskError, undo::undo};
+use conclave_tasks::{Api, TaskError};
 use conclave_types::plaintext;
+use conclave_undo::undo;
 use futures::FutureExt;
 use hyper::{HeaderMap, StatusCode, Uri};
 use serde::{Serialize, de::DeserializeOwned};

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const GROUPS_PATH: &str = "identity/group/name/";
+pub const GROUPS_PATH: &str = "identity/group/name/";
 /// The end dates of a group's members. They are not part of a digest, because a merge changes them.
-pub(crate) const ENDS_FIELD: &str = "member_ends_ms";
+pub const ENDS_FIELD: &str = "member_ends_ms";
 /// A team has no more named users.
 const SUCCESSORS_MAX: usize = 500;
 
@@ -205,11 +205,11 @@ pub(crate) fn kind_of(path: &str) -> &'static str {
 pub(crate) const CONFIGURATION: &str = "configuration";
 
 /// The digest of an object, which is the same for the body of a write and for the read that follows it.
-pub(crate) fn digest_of(object: &Value) -> String {
+pub fn digest_of(object: &Value) -> String {
     digest_text(&json!(set_fields(object).into_iter().collect::<Vec<_>>()).to_string())
 }
 
-pub(crate) fn digest_text(text: &str) -> String {
+pub fn digest_text(text: &str) -> String {
     hex::encode(&Sha256::digest(text)[..16])
 }
 

@@ -59,6 +59,11 @@ pub(crate) struct StoredPolicy {
     pub(super) expiration: Value,
 }
 
+/// The paths of the objects that a task manages together with the policy that has this text.
+pub fn managed_paths(policy_text: &str) -> Option<BTreeSet<String>> {
+    Record::from_policy(policy_text).map(|record| record.paths())
+}
+
 impl Record {
     /// The record in a policy's header, which may be forged.
     pub(crate) fn from_policy(text: &str) -> Option<Self> {

@@ -22,12 +22,12 @@ use super::{
     timeline::{Timeline, Timelines},
     warn_of_new,
 };
-use crate::{Api, TaskError, api::strings, permissions::Permissions, setup::objects::GROUPS_PATH};
 use conclave_proto::{
     history::{ConfigurationEvent, MemberDifference, ObjectDifference},
     messages::ErrorCode,
     tasks::undo::{UndoReport, UndoStep},
 };
+use conclave_tasks::{Api, GROUPS_PATH, TaskError, api::strings, permissions::Permissions};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};

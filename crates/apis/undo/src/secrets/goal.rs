@@ -1,7 +1,7 @@
 //! How a secret was before the events to reverse, and the actions that lead there.
 
 use super::observation::Observation;
-use crate::undo::timeline::Timeline;
+use crate::timeline::Timeline;
 use conclave_proto::history::{SecretAction, SecretEvent};
 use serde::Serialize;
 use std::{

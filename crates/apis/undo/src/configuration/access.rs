@@ -1,17 +1,17 @@
 //! Finds out who gains and who loses what by the steps, before they are executed.
 
 use super::{Fields, ObjectStep, list_of, members, without};
-use crate::{Api, effective, setup::objects::ENDS_FIELD};
 use conclave_proto::tasks::effective::{
     AccessChange, AccessChanges, AccessHolder, AccessQuery, ChangeQuery, GroupChange, PolicyChange,
     TokenQuery,
 };
+use conclave_tasks::{Api, ENDS_FIELD, effective};
 use serde_json::{Value, json};
 
 /// Each evaluation can take seconds in a large organization.
 const EVALUATIONS_MAX: usize = 30;
 
-pub(in crate::undo) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> AccessChanges {
+pub(crate) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> AccessChanges {
     let (mut result, mut queries) = (AccessChanges::default(), Vec::new());
     let mut policies: Vec<&ObjectStep> = steps.iter().filter(|step| step.kind == "policy").collect();
     let mut others = Vec::new();
@@ -113,7 +113,12 @@ async fn add_policies_of(api: &Api, step: &ObjectStep, result: &mut AccessChange
             result.unknown.extend(access.unknown);
         }
     }
-    if (current == target || changes_more_than_policies(step)) && step.kind != "person" {
+    let admits_nobody = step.kind == "person"
+        || step
+            .current
+            .iter()
+            .any(|fields| fields.contains_key("max_versions"));
+    if (current == target || changes_more_than_policies(step)) && !admits_nobody {
         result.unknown.insert(unknown_admission(step));
     }
     if !(change.gains.is_empty() && change.loses.is_empty()) {

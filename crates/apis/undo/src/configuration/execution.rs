@@ -4,11 +4,9 @@
 //! added. So nobody who is to lose a policy gets its earlier text, and nobody who is to get one gets its present text.
 
 use super::{Fields, GRANTING_LISTS, ObjectStep, UNWRITABLE_FIELDS, list_of, members, narrowed, without};
-use crate::{
-    Api, TaskError,
-    undo::{record_failure, timeline::latest_event},
-};
+use crate::{record_failure, timeline::latest_event};
 use conclave_proto::tasks::undo::{UndoStep, UndoStepState};
+use conclave_tasks::{Api, TaskError};
 use serde_json::json;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +17,7 @@ enum Phase {
     Addition,
 }
 
-pub(in crate::undo) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [UndoStep]) {
+pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [UndoStep]) {
     let mut writes = Vec::new();
     for (index, step) in steps.iter().enumerate() {
         writes.extend(

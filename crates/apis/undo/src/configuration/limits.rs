@@ -1,7 +1,7 @@
 //! What an undo never writes or deletes, because history lacks it or because it would revive a credential or a person.
 
 use super::{Fields, UNWRITABLE_FIELDS};
-use crate::undo::timeline::Timeline;
+use crate::timeline::Timeline;
 use conclave_proto::history::ConfigurationEvent;
 use jiff::Timestamp;
 use serde_json::Value;

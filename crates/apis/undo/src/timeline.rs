@@ -1,7 +1,6 @@
 //! Reads the events that an undo reverses, and what happened to their objects afterwards.
 
 use super::obstacle;
-use crate::{Api, TaskError};
 use conclave_proto::{
     history::{
         ConfigurationEvent, ConfigurationFilter, HistoryEvent, HistoryGap, HistoryPage, HistoryQuery,
@@ -11,6 +10,7 @@ use conclave_proto::{
     store::Location,
     tasks::undo::{UndoObstacle, UndoReport, UndoRequest},
 };
+use conclave_tasks::{Api, TaskError};
 use conclave_types::{plaintext, time::format_time_ms};
 use http::Method;
 use std::{

@@ -1,11 +1,12 @@
 //! Reads how secrets are now. For many, it uses a listing, and describes only those about which that says too little.
 
 use super::{CONCURRENCY, goal::Goal};
-use crate::{Api, TaskError, permissions::unless_denied, undo::timeline::common_prefix};
+use crate::timeline::common_prefix;
 use conclave_proto::{
     messages::ErrorCode,
     store::{DescribedState, ListSecrets, Location, SecretPage, SecretSummary, VersionStatus},
 };
+use conclave_tasks::{Api, TaskError, permissions::unless_denied};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

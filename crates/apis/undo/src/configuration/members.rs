@@ -1,13 +1,8 @@
 //! A group's lists of members. History has only their changes, and a write needs them whole.
 
 use super::{Fields, ObjectStep, list_of};
-use crate::{
-    Api, TaskError,
-    api::strings,
-    permissions::unless_denied,
-    setup::objects::{ENDS_FIELD, digest_of},
-};
 use conclave_proto::history::ConfigurationEvent;
+use conclave_tasks::{Api, ENDS_FIELD, TaskError, api::strings, digest_of, permissions::unless_denied};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,11 +2,9 @@
 //! longer match the header of its policy.
 
 use super::Finding;
-use crate::{
-    setup::{objects::GROUPS_PATH, record::Record},
-    undo::timeline::{Timeline, Timelines},
-};
+use crate::timeline::{Timeline, Timelines};
 use conclave_proto::history::ConfigurationEvent;
+use conclave_tasks::{GROUPS_PATH, managed_paths};
 use std::collections::BTreeSet;
 
 /// Takes the steps from the objects of each setup that cannot be undone completely. `findings` correspond to
@@ -61,6 +59,6 @@ fn owned_paths(timeline: &Timeline<ConfigurationEvent>) -> BTreeSet<String> {
         .map(|entry| &entry.event)
         .filter(|event| event.kind == "policy");
     let views = events.flat_map(|event| event.difference.before.iter().chain(&event.difference.after));
-    let records = views.filter_map(|fields| Record::from_policy(fields.get("policy")?.as_str()?));
-    records.flat_map(|record| record.paths()).collect()
+    let paths = views.filter_map(|fields| managed_paths(fields.get("policy")?.as_str()?));
+    paths.flatten().collect()
 }

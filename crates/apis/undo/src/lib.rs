@@ -8,13 +8,17 @@
 //!
 //! A plan leads from what exists now to what existed before, and nothing else is stored. So an object that is already as it
 //! was needs no step, and repeating an interrupted undo finishes it.
+//!
+//! May depend on `conclave-tasks`, `conclave-proto` and `conclave-types`, never on an API or on the service layer.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod configuration;
 mod secrets;
 mod timeline;
 
-use crate::{Api, TaskError, setup::objects::digest_text};
 use conclave_proto::tasks::undo::{UndoObstacle, UndoReport, UndoRequest, UndoStep, UndoStepState};
+use conclave_tasks::{Api, TaskError, digest_text};
 use conclave_types::time::format_time_ms;
 use futures::{FutureExt, future::BoxFuture};
 use serde_json::json;

@@ -6,15 +6,13 @@ use super::{
     goal::Action,
     observation::{describe, observe},
 };
-use crate::{
-    Api, TaskError,
-    undo::{is_done, record_failure},
-};
+use crate::{is_done, record_failure};
 use conclave_proto::{
     messages::ErrorCode,
     store::STATE_CHANGED,
     tasks::undo::{UndoStep, UndoStepState},
 };
+use conclave_tasks::{Api, TaskError};
 use futures::{StreamExt, stream::FuturesUnordered};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -24,7 +22,7 @@ use std::time::{Duration, Instant};
 const DURATION_MAX: Duration = Duration::from_secs(30);
 
 /// Begins the steps in order, and sets the state of each that it began.
-pub(in crate::undo) async fn execute(api: &Api, steps: &[SecretStep], results: &mut [UndoStep]) {
+pub(crate) async fn execute(api: &Api, steps: &[SecretStep], results: &mut [UndoStep]) {
     let (start, mut running) = (Instant::now(), FuturesUnordered::new());
     let (mut begun_count, mut is_stopped) = (0, false);
     loop {

@@ -13,7 +13,6 @@ mod observation;
 pub(super) use execution::execute;
 
 use super::{obstacle, timeline::Timeline, warn_of_new};
-use crate::{Api, TaskError};
 use conclave_proto::{
     browse::SecretPermissions,
     history::SecretEvent,
@@ -25,6 +24,7 @@ use conclave_proto::{
     },
     views::MountList,
 };
+use conclave_tasks::{Api, TaskError};
 use futures::{StreamExt, TryStreamExt, stream};
 use goal::{Action, Decision, Goal};
 use serde::Serialize;
