@@ -15,7 +15,7 @@ use conclave_cli_io::{
     CliError,
     output::{Format, one_line, print_error},
 };
-use conclave_env::document::read_yaml;
+use conclave_env::{document::read_yaml, names::has_unlistable_segment};
 use futures::future::LocalBoxFuture;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -192,11 +192,7 @@ impl Session {
                 self.format
                     .warn(&format!("line {}, {}: {warning}", entry.line, entry.name));
             }
-            let is_unlistable = entry
-                .name
-                .split('/')
-                .any(|segment| matches!(segment, "" | "." | ".."));
-            if is_unlistable && !self.original.contains_key(&entry.name) {
+            if has_unlistable_segment(&entry.name) && !self.original.contains_key(&entry.name) {
                 return Err(CliError::Invalid(format!(
                     "line {}: the name has an empty, `.` or `..` segment",
                     entry.line

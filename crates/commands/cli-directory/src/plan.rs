@@ -8,6 +8,7 @@ use crate::{
 use clap::Args;
 use conclave_cli_io::{
     CliError,
+    exit::with_context,
     input::Confirmation,
     output::{Format, one_line, print_stderr, table, write_line},
     progress::Progress,
@@ -270,16 +271,4 @@ impl Step<'_> {
 
 fn secret_count(count: usize) -> String {
     format!("{count} {}", if count == 1 { "secret" } else { "secrets" })
-}
-
-/// Puts `context` before the message, and keeps the exit code.
-fn with_context(context: &str, mut error: ClientError) -> ClientError {
-    let (ClientError::NotFound(reason)
-    | ClientError::Denied(reason)
-    | ClientError::Invalid(reason)
-    | ClientError::Unavailable(reason)
-    | ClientError::OutcomeUnknown(reason)
-    | ClientError::Other(reason)) = &mut error;
-    *reason = format!("{context}: {reason}");
-    error
 }

@@ -8,6 +8,7 @@ use crate::{
     progress::Progress,
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
+use conclave_cli_io::exit::with_context;
 use conclave_client::{ClientError, PutOptions, StoreClient};
 use conclave_env::{
     dotenv::Entry,
@@ -192,12 +193,7 @@ fn check_names(prefix: &str, entries: &[Entry]) -> Result<(), CliError> {
     let mut variables = Vec::new();
     for entry in entries {
         let invalid = |reason: String| CliError::Invalid(format!("line {}: {reason}", entry.line));
-        if entry.name.contains('/')
-            && entry
-                .name
-                .split('/')
-                .any(|segment| matches!(segment, "" | "." | ".."))
-        {
+        if entry.name.contains('/') && names::has_unlistable_segment(&entry.name) {
             return Err(invalid("the name has an empty, `.` or `..` segment".to_owned()));
         }
         let name = format!("{prefix}{}", entry.name);
@@ -342,18 +338,6 @@ async fn write(store: &StoreClient, variable: &ImportedVariable<'_>) -> Result<u
         write_result => write_result,
     };
     Ok(write_result?.version)
-}
-
-/// Puts `context` before the message, and keeps the exit code.
-fn with_context(context: &str, mut error: ClientError) -> ClientError {
-    let (ClientError::NotFound(reason)
-    | ClientError::Denied(reason)
-    | ClientError::Invalid(reason)
-    | ClientError::Unavailable(reason)
-    | ClientError::OutcomeUnknown(reason)
-    | ClientError::Other(reason)) = &mut error;
-    *reason = format!("{context}: {reason}");
-    error
 }
 
 impl ImportedVariable<'_> {

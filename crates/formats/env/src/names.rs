@@ -50,6 +50,11 @@ pub fn directory(prefix: &str) -> String {
     }
 }
 
+/// Whether a name has an empty, `.` or `..` segment, which Vault's and Scaleway's APIs cannot list.
+pub fn has_unlistable_segment(name: &str) -> bool {
+    name.split('/').any(|segment| matches!(segment, "" | "." | ".."))
+}
+
 /// The variable for a secret's name below a prefix. `None` if that is empty or not ASCII.
 pub fn variable_name(relative: &str) -> Option<String> {
     if is_variable_name(relative) {

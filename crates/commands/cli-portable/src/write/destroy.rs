@@ -12,6 +12,7 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_cli_directory::{Deletion, ReviewArgs};
 use conclave_cli_io::if_exists::IfExists;
 use conclave_client::ClientError;
+use conclave_env::names::directory;
 use conclave_vault_client::Phrase;
 use serde_json::json;
 
@@ -135,15 +136,7 @@ impl Delete {
                 return Err(CliError::Usage("name a directory with --prefix".to_owned()));
             }
             (Some(name), _) => name,
-            (None, prefix) => prefix
-                .map(|prefix| {
-                    if prefix.ends_with('/') {
-                        prefix
-                    } else {
-                        prefix + "/"
-                    }
-                })
-                .expect("clap requires one of the two"),
+            (None, prefix) => directory(&prefix.expect("clap requires one of the two")),
         };
         if !soft && !destroy {
             let message = "add --soft, which can be undone, or --destroy, which is permanent";
