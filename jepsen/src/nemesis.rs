@@ -332,6 +332,9 @@ impl Nemesis {
                 for node in &nodes {
                     cluster.save_disk_copy(*node);
                     cluster.start_node(*node)?;
+                    // On a slow host the start can outlast the fault. The copy would then lack nothing, the node would
+                    // keep its ID, and the wait for its replacement would never end.
+                    wait_for_restart(cluster, *node).await;
                 }
                 self.disk_lost = true;
             }
@@ -643,13 +646,7 @@ impl Nemesis {
                 );
             }
             cluster.start_node(node)?;
-            for _ in 0..RESTART_POLLS {
-                let status = cluster.status(node).await;
-                if status.is_some_and(|status| status.leader_id.is_some() && !status.sealed) {
-                    break;
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+            wait_for_restart(cluster, node).await;
         }
         Ok(())
     }
@@ -678,8 +675,19 @@ const MISSED_WRITES_PERIOD: Duration = Duration::from_millis(2_500);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum length of a log line that is quoted in a note.
 const NOTE_CHARACTERS: usize = 500;
-/// How often a rolling restart polls a node before it stops the next one.
+/// How often a restarted node is polled before the fault goes on.
 const RESTART_POLLS: usize = 50;
+
+/// Waits until the node is unsealed and knows a leader, but not for long: a concurrent fault may prevent that.
+async fn wait_for_restart(cluster: &Cluster, node: usize) {
+    for _ in 0..RESTART_POLLS {
+        let status = cluster.status(node).await;
+        if status.is_some_and(|status| status.leader_id.is_some() && !status.sealed) {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
 
 /// Restarts a node with an empty data directory.
 async fn start_empty(cluster: &mut Cluster, node: usize) -> Result<(), HarnessError> {

@@ -89,8 +89,16 @@ async fn a_bad_api_certificate_does_not_block_reloading_client_cas() {
         new.health().await.map_err(|error| error.to_string())
     })
     .await;
-    let refused = old.health().await.map(drop);
-    assert!(refused.is_err(), "the old CA is still active: {refused:?}");
+    let reconnected = client(&cluster, &cluster.administrator()).health().await;
+    assert!(reconnected.is_err(), "the old CA is still active");
+    // Each open connection is checked by its own task, a moment after the reload.
+    eventually("the open connection is closed", TIMEOUT, async || {
+        match old.health().await {
+            Ok(_) => Err("it still gets responses".to_owned()),
+            Err(_) => Ok(()),
+        }
+    })
+    .await;
     eventually("the log says what was not reloaded", TIMEOUT, async || {
         let log = requests::log(&cluster, 0);
         let is_said = log.contains("the API's certificate and key were not reloaded: ");
