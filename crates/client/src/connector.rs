@@ -46,7 +46,7 @@ pub enum Trust {
 pub struct Connector {
     pub(super) addresses: Arc<[Url]>,
     pub(super) tls: Arc<ClientConfig>,
-    trust: Trust,
+    pub(super) trust: Trust,
     route: Route,
     /// Sent with every request to a verified node.
     headers: HeaderMap,

@@ -34,4 +34,16 @@ impl ClientError {
             other => other,
         }
     }
+
+    /// Appends a clause to the message. Internal.
+    #[doc(hidden)]
+    pub fn append(&mut self, clause: &str) {
+        let (Self::NotFound(message)
+        | Self::Denied(message)
+        | Self::Invalid(message)
+        | Self::Unavailable(message)
+        | Self::OutcomeUnknown(message)
+        | Self::Other(message)) = self;
+        *message = format!("{message}; {clause}");
+    }
 }

@@ -32,6 +32,7 @@
 //! | Read and write secrets in the default mount, `secret/` | [`Client::get`], [`Client::put`] |
 //! | Use any mount or namespace; read many secrets together | [`Client::store`] |
 //! | Rotate a secret, and notice rotations | [`Client::activate`], [`Client::get_if_changed`], [`Client::follow_events`] |
+//! | Keep secrets in memory and up to date; start during an outage | [`SecretCache`], [`Fallback`] |
 //! | Read the audit log | [`Client::audit_list`], [`Client::follow_audit`] |
 //! | Operate the cluster | [`Client::status`], [`Client::members`], [`Client::backup`] |
 //! | Call the Vault or Scaleway API with a token | [`KeyedClient`] |
@@ -78,8 +79,8 @@
 //! ```
 //!
 //! # Dependencies
-//! May depend on `conclave-vault-client`, `conclave-proto`, `conclave-outbound`, `conclave-pki`, `conclave-backoff` and the crates below them;
-//! never on RocksDB, openraft or axum.
+//! May depend on `conclave-vault-client`, `conclave-age-file`, `conclave-proto`, `conclave-outbound`, `conclave-pki`, `conclave-backoff` and the
+//! crates below them; never on RocksDB, openraft or axum.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
@@ -88,12 +89,14 @@
 mod audit_exports;
 mod audit_searches;
 mod backup;
+mod cache;
 mod cluster_settings_requests;
 #[doc(hidden)]
 pub mod connector;
 mod doctor;
 mod error;
 mod external_effect_requests;
+mod fallback;
 mod follow;
 mod import;
 mod join;
@@ -114,6 +117,7 @@ pub mod types;
 mod view_requests;
 
 pub use backup::Download;
+pub use cache::{CacheError, CacheOptions, CacheStatus, SecretCache};
 #[doc(inline)]
 pub use conclave_proto::{
     audit_export, audit_search, backups, cluster_settings, events, external_effects, messages, store, views,
@@ -121,6 +125,9 @@ pub use conclave_proto::{
 #[doc(inline)]
 pub use conclave_proto::{reports, restore};
 pub use error::ClientError;
+pub use fallback::Fallback;
+#[doc(hidden)]
+pub use fallback::{FallbackFile, Snapshot, Start};
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};
 pub use partial_reads::{Omission, OmissionReason, PartialValues};

@@ -2,6 +2,7 @@
 
 use super::{ClientError, StoreClient};
 use conclave_proto::store::{GetSecrets, NamedValue, SecretPage, SecretSelector};
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt};
 
 /// How a node's error ends if the active version is disabled. For a deleted one, it ends with the quoted name.
@@ -18,7 +19,7 @@ pub struct PartialValues {
 }
 
 /// A secret or directory that a read left out.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize, Serialize)]
 #[non_exhaustive]
 pub struct Omission {
     /// The secret's name, or the directory with its trailing slash. Empty for the top of the mount.
@@ -28,7 +29,7 @@ pub struct Omission {
 }
 
 /// Why a read left something out.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize, Serialize)]
 #[non_exhaustive]
 pub enum OmissionReason {
     /// The secret or its active version is deleted, or it has none.

@@ -41,7 +41,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// ```
 #[derive(Clone)]
 pub struct StoreClient {
-    client: Client,
+    pub(super) client: Client,
     location: Location,
 }
 
@@ -453,6 +453,17 @@ impl StoreClient {
         let response = self
             .client
             .post_new_route::<SecretMoved>("store/move", &request, Repetition::Harmful);
+        response.await.map(drop)
+    }
+
+    /// Fails as [`Self::move_secret`] would, but changes nothing.
+    pub async fn check_move(&self, name: &str, to: &str) -> Result<(), ClientError> {
+        let mut request = MoveSecret::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        (request.to, request.dry_run) = (to.to_owned(), true);
+        let response =
+            self.client
+                .post_new_route::<SecretMoved>("store/move", &request, Repetition::Harmless);
         response.await.map(drop)
     }
 

@@ -68,7 +68,7 @@ pub(super) async fn connect(
     TlsConnector::from(tls).connect(name, stream).await
 }
 
-fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
+pub(super) fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
     let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
     let key = tls.client_auth_cert_resolver.resolve(&[], &schemes)?;
     key.cert.first().cloned()

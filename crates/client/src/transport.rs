@@ -2,7 +2,7 @@
 
 use super::{
     ClientError, Settings, SettingsError,
-    connector::{ConnectFailure, Connector},
+    connector::{ConnectFailure, Connector, Trust},
     keyed::error_message,
     tls_diagnosis,
 };
@@ -39,11 +39,15 @@ pub struct Client {
     /// Index of the node that served last, so that a dead one is not tried first every time.
     pub(super) preferred_index: Arc<AtomicUsize>,
     /// The TLS configuration, for diagnosing closed connections. `None` without a client certificate.
-    tls: Option<Arc<ClientConfig>>,
+    pub(super) tls: Option<Arc<ClientConfig>>,
+    /// The CAs of the nodes. `None` in a client of another server.
+    pub(super) trust: Option<Arc<Trust>>,
     /// Set in the CLI's clients.
-    connector: Option<Arc<Connector>>,
+    pub(super) connector: Option<Arc<Connector>>,
     /// Whether any node has responded since the client certificate was last rejected.
     has_response: Arc<AtomicBool>,
+    /// Whether the last response was a 4xx that a proxy wrote, which a [`ClientError`] does not show.
+    pub(super) has_proxy_error: Arc<AtomicBool>,
     timeout: Duration,
 }
 
@@ -51,7 +55,7 @@ pub struct Client {
 #[derive(Clone)]
 pub(super) struct Http {
     client: reqwest::Client,
-    token: Option<HeaderValue>,
+    pub(super) token: Option<HeaderValue>,
 }
 
 impl Http {
@@ -138,7 +142,10 @@ impl Client {
         let tls = settings.tls()?;
         let http = outbound::node_client_builder(tls.clone());
         let tls = settings.identity.is_some().then(|| Arc::new(tls));
-        Self::from_builder(http, settings.base_urls()?.into(), tls, settings.timeout)
+        Ok(Self {
+            trust: Some(Arc::new(Trust::File(settings.authority.clone()))),
+            ..Self::from_builder(http, settings.base_urls()?.into(), tls, settings.timeout)?
+        })
     }
 
     /// Creates a client of the CLI. Internal.
@@ -148,6 +155,7 @@ impl Client {
         let tls = has_certificate.then(|| connector.tls.clone());
         let client = Self::from_builder(connector.http(), connector.addresses.clone(), tls, timeout)?;
         Ok(Self {
+            trust: Some(Arc::new(connector.trust.clone())),
             connector: Some(Arc::new(connector)),
             ..client
         })
@@ -166,8 +174,10 @@ impl Client {
             addresses,
             preferred_index: Arc::default(),
             tls,
+            trust: None,
             connector: None,
             has_response: Arc::default(),
+            has_proxy_error: Arc::default(),
             timeout,
         })
     }
@@ -274,6 +284,7 @@ impl Client {
                         misconfigured_count += 1;
                     }
                     Attempt::Refused(error) => {
+                        self.has_proxy_error.store(false, Ordering::Relaxed);
                         reasons.insert(position, error.to_string());
                         rejections.push(error);
                     }
@@ -356,6 +367,8 @@ impl Client {
             }
             Err(error) => return Attempt::Unknown(outbound::describe(error)),
         };
+        let is_proxy_error = status.is_client_error() && reason.is_none() && !is_node_error(&body);
+        self.has_proxy_error.store(is_proxy_error, Ordering::Relaxed);
         let is_accepted = match request.accept {
             Accept::Served => false,
             Accept::ServedOrRateLimited => status == StatusCode::TOO_MANY_REQUESTS,
@@ -466,6 +479,11 @@ pub(super) fn is_retryable_status(status: StatusCode, has_retry_after: bool) -> 
 fn is_gateway_error(status: StatusCode, body: &[u8]) -> bool {
     matches!(status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)
         && !body.starts_with(br#"{"errors":"#)
+}
+
+/// Whether a body is an error of the native API or of Vault's.
+pub(super) fn is_node_error(body: &[u8]) -> bool {
+    body.starts_with(br#"{"errors":"#) || serde_json::from_slice::<ErrorBody>(body).is_ok()
 }
 
 pub(super) fn origin(address: &Url) -> &str {

@@ -271,12 +271,32 @@ pub struct NamedValue {
     pub name: String,
     pub version: u32,
     pub value: Base64Value,
+    /// `None` from a node of release 0.4 or older, which does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<VersionLimits>,
+}
+
+/// How long and how often a version can be read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct VersionLimits {
+    /// `None` if it does not expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_ms: Option<u64>,
+    /// The reads left after this one. `None` if they are not limited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reads_left: Option<u32>,
 }
 
 impl NamedValue {
     pub fn new(name: String, version: u32, value: Plaintext) -> Self {
-        let value = Base64Value(value);
-        Self { name, version, value }
+        Self {
+            name,
+            version,
+            value: Base64Value(value),
+            limits: None,
+        }
     }
 
     /// The bytes that were stored.
@@ -406,6 +426,9 @@ pub struct DescribedState {
     /// Opaque text that differs after every change of the secret. Empty from a node of release 0.4 or older.
     #[serde(default)]
     pub state: String,
+    /// Whether a static role publishes to it, so that nothing else may change it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_locked: bool,
 }
 
 /// The end of the error for a request whose `if_state` is not the secret's [`DescribedState::state`].
@@ -425,6 +448,9 @@ pub struct SoftDeleteVersions {
     /// The [`DescribedState::state`] that the secret must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_state: Option<String>,
+    /// The version that must be active, or 0 for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cas: Option<u32>,
 }
 
 /// The request of `store/delete`, with check-and-set.
@@ -453,6 +479,9 @@ pub struct MoveSecret {
     /// The [`DescribedState::state`] that the secret must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_state: Option<String>,
+    /// Changes nothing, but fails as the move would.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// The response of `store/move`.

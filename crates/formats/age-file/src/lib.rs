@@ -10,6 +10,8 @@
 //! The data key is an age identity that is used for one file. The second line has its transit ciphertext, and the path of the
 //! transit key as a hint for people. `age` ignores that line, so it decrypts the file with the unwrapped identity.
 //!
+//! The client's fallback file is an ordinary age file instead, for a key that the user keeps.
+//!
 //! No function is generic, so the code that touches every byte is compiled here, with full optimization.
 //!
 //! May depend on no other crate of the workspace.
@@ -95,6 +97,21 @@ impl DataKey {
         let length_bytes = copy(input, &mut writer)?;
         writer.finish()?.flush()?;
         Ok(length_bytes)
+    }
+
+    /// Returns an ordinary age file, which has no wrapped key.
+    pub fn encrypt_bytes(&self, content: &[u8]) -> Result<Vec<u8>, AgeFileError> {
+        let file = age::encrypt(&self.0.to_public(), content);
+        file.map_err(|error| AgeFileError::Io(io::Error::other(error.to_string())))
+    }
+
+    /// Returns the content of such a file.
+    pub fn decrypt_bytes(&self, file: &[u8]) -> Result<Zeroizing<Vec<u8>>, AgeFileError> {
+        let mut reader = Decryptor::new_buffered(file)?.decrypt(iter::once(&self.0 as &dyn age::Identity))?;
+        // The content is shorter than the file, so the buffer never reallocates and leaves a copy behind.
+        let mut content = Zeroizing::new(Vec::with_capacity(file.len()));
+        copy(&mut reader, &mut *content)?;
+        Ok(content)
     }
 }
 

@@ -132,6 +132,8 @@ pub struct SecretValue {
     pub made_ms: u64,
     /// State time in milliseconds when it expires.
     pub expires_ms: Option<u64>,
+    /// The reads left after this one, if they are limited.
+    pub reads_left: Option<u32>,
     /// The value.
     pub value: Plaintext,
 }

@@ -17,7 +17,7 @@ use conclave_proto::{
     messages::ErrorCode,
     store::{
         DescribedState, GetSecrets, ListSecrets, NamedValue, SecretDescription, SecretPage, SecretRequest,
-        SecretSelector, SecretSummary, SecretValues, VersionDescription, VersionStatus,
+        SecretSelector, SecretSummary, SecretValues, VersionDescription, VersionLimits, VersionStatus,
     },
 };
 use conclave_service::operations::{
@@ -76,6 +76,7 @@ pub(crate) async fn info(call: Call) -> Result<Json<DescribedState>, NativeError
     let has_own_limit = details.secret.metadata.keep_versions.is_some();
     let mut response = DescribedState::default();
     response.state = state_of(&details.secret);
+    response.is_locked = app.operations.is_locked(&secret.name)?;
     let mut description = to_description(details);
     // An import from KV v1 stores a limit of 1, which the default mount raises before it writes.
     if mount.kind == MountKind::Default && !has_own_limit && description.max_versions == Some(1) {
@@ -138,11 +139,12 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
     let mut response = SecretValues::default();
     for (selector, secret_value) in request.secrets.into_iter().zip(values) {
         if let Some(secret_value) = secret_value {
-            response.secrets.push(NamedValue::new(
-                selector.name,
-                secret_value.version.get(),
-                secret_value.value,
-            ));
+            let mut limits = VersionLimits::default();
+            limits.expires_ms = secret_value.expires_ms.map(calendar::to_date_ms);
+            limits.reads_left = secret_value.reads_left;
+            let mut value = NamedValue::new(selector.name, secret_value.version.get(), secret_value.value);
+            value.limits = Some(limits);
+            response.secrets.push(value);
         }
     }
     // `Json` would reallocate its buffer, and leave copies of the values behind.

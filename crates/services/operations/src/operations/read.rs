@@ -70,6 +70,7 @@ impl Operations {
                     active: fetch_result.active == Some(version.version),
                     made_ms: version.made_ms,
                     expires_ms: version.expires_ms,
+                    reads_left: version.disclosures_left,
                     value: value.ok_or_else(unexpected_response)?,
                 }));
             }
@@ -496,6 +497,7 @@ async fn secret_value(
         active: secret_read.active,
         made_ms: secret_read.made_ms,
         expires_ms: secret_read.expires_ms,
+        reads_left: secret_read.disclosures_left,
         value: call.decrypt_value(name, secret_read, index).await?,
     })
 }
