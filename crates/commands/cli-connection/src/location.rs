@@ -54,6 +54,11 @@ impl LocationArgs {
         self.namespace.as_deref()
     }
 
+    /// Whether `--literal` is given.
+    pub fn is_literal(&self) -> bool {
+        self.literal
+    }
+
     /// The mount that these options name, with these defaults for what they omit.
     pub fn or_defaults(&self, namespace: Option<&str>, mount: Option<&str>) -> Location {
         Location::new(self.namespace().or(namespace), self.mount.as_deref().or(mount))

@@ -32,7 +32,7 @@ macro_rules! with_shared_commands {
             Delete($crate::write::Delete): client,
             History(conclave_cli_history::History): client,
             Undo(conclave_cli_tasks::Undo): client,
-            Run(conclave_cli_run::Run): client,
+            Run(Box<conclave_cli_run::Run>): client,
             Transit(conclave_cli_transit::Transit): client,
             Ssh(conclave_cli_ssh::Ssh): client,
             Identity(conclave_cli_identity::Identity): client,

@@ -2,8 +2,9 @@
 
 use crate::{
     CliError,
+    fallback::RunFallback,
     launch::Program,
-    location::{NameKind, Resolver},
+    location::{LocationArgs, NameKind, Resolver},
     omissions,
     output::Format,
     reference::SCHEME,
@@ -12,17 +13,22 @@ use crate::{
     values::Values,
 };
 use conclave_client::{
-    ClientError, Omission, OmissionReason,
+    ClientError, Omission, OmissionReason, Snapshot, Start,
     store::{NamedValue, SecretSelector},
 };
 use conclave_env::names::Variable;
+use futures::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The selected secrets as they were last read. They are kept only in memory.
+/// The selected secrets as they were last read. Without a fallback, they are kept only in memory.
 pub(super) struct Fetcher<'a> {
     pub session: Session<'a>,
+    location: &'a LocationArgs,
     resolver: Resolver,
     selection: Selection,
+    fallback: Option<RunFallback>,
+    /// Whether the secrets are from the fallback file, and no read has succeeded since.
+    is_offline: bool,
     secrets: BTreeMap<String, NamedValue>,
     /// What the last listing of the prefixes left out.
     omissions: BTreeSet<Omission>,
@@ -31,11 +37,14 @@ pub(super) struct Fetcher<'a> {
 }
 
 impl<'a> Fetcher<'a> {
-    pub(super) fn new(session: Session<'a>, resolver: Resolver, selection: Selection) -> Self {
+    pub(super) fn new(session: Session<'a>, location: &'a LocationArgs, selection: Selection) -> Self {
         Self {
+            resolver: location.resolver(session.client(), &selection.stores.base),
             session,
-            resolver,
+            location,
             selection,
+            fallback: None,
+            is_offline: false,
             secrets: BTreeMap::new(),
             omissions: BTreeSet::new(),
             reported_omissions: BTreeSet::new(),
@@ -51,24 +60,116 @@ impl<'a> Fetcher<'a> {
         self.selection.has_credentials && !self.selection.has_secrets()
     }
 
-    /// Reads the secrets for the first time, and tells the user what was left out.
+    pub(super) fn is_offline(&self) -> bool {
+        self.is_offline
+    }
+
+    /// Logs in, if there is a login and it has not succeeded yet.
+    pub(super) async fn log_in_first(&mut self) -> Result<(), CliError> {
+        self.session.log_in_first().await?;
+        let base = &self.selection.stores.base;
+        self.resolver = self.location.resolver(self.session.client(), base);
+        Ok(())
+    }
+
+    /// Logs in and reads the secrets, or during an outage takes all of them from the fallback file.
+    pub(super) async fn start_with(
+        &mut self,
+        mut fallback: RunFallback,
+        format: Format,
+    ) -> Result<(), CliError> {
+        let client = self.session.client().clone();
+        let start = fallback
+            .file
+            .read_or_load(&client, self.connect().boxed(), CliError::client_error);
+        match start.await {
+            Ok(Start::Fresh(_)) => {}
+            Ok(Start::Stored(snapshot, reason)) => {
+                fallback.report_use(&snapshot, reason);
+                (self.is_offline, self.omissions) = (true, snapshot.omissions);
+                self.selection.stores.qualified = snapshot.mounts;
+                self.remember(snapshot.secrets);
+            }
+            Err((mut error, clause)) => {
+                if let CliError::Client(cause) | CliError::Rejected(_, cause) = &mut error {
+                    *cause = self.explain(cause.clone()).await;
+                    if let Some(clause) = clause {
+                        cause.append(&clause);
+                    }
+                }
+                self.session.close(format).await;
+                return Err(error);
+            }
+        }
+        self.fallback = Some(fallback);
+        if !self.is_offline {
+            self.save_fallback();
+        }
+        Ok(())
+    }
+
+    /// Reads the secrets for the first time, unless [`Self::start_with`] has, and tells the user what was left out.
     pub(super) async fn fetch_first(&mut self, format: Format) -> Result<(), CliError> {
-        let names = self.selected_names();
-        self.selection.stores.resolve(&self.resolver, &names).await?;
-        if !self.is_idle()
-            && let Err(error) = self.fetch().await
-        {
-            return Err(self.explain(error).await.into());
+        if self.fallback.is_none() {
+            self.resolve_names().await?;
+            if !self.is_idle()
+                && let Err(error) = self.read_changes().await
+            {
+                return Err(self.explain(error).await.into());
+            }
         }
         omissions::report(&self.new_omissions(), format);
         Ok(())
     }
 
     /// Lists the prefixes, and reads every secret that is new or has changed. Returns whether any was added, changed or
-    /// removed. After an error, nothing has changed.
+    /// removed.
+    pub(super) async fn fetch(&mut self) -> Result<bool, CliError> {
+        let result = match self.is_offline {
+            true => self.connect().await,
+            false => self.read_changes().await.map_err(CliError::from),
+        };
+        match result.as_ref().map_err(CliError::client_error) {
+            Ok(_) => self.save_fallback(),
+            Err(Some(error)) => self.handle_error(error).await,
+            Err(None) => {}
+        }
+        self.is_offline &= result.is_err();
+        result
+    }
+
+    /// The first contact with the cluster. It forgets the file's values, so that each is read and audited.
+    async fn connect(&mut self) -> Result<bool, CliError> {
+        self.secrets.clear();
+        self.log_in_first().await?;
+        self.resolve_names().await?;
+        Ok(self.read_changes().await?)
+    }
+
+    async fn resolve_names(&mut self) -> Result<(), CliError> {
+        let names = self.selected_names();
+        self.selection.stores.resolve(&self.resolver, &names).await
+    }
+
+    fn save_fallback(&mut self) {
+        if let Some(fallback) = &mut self.fallback {
+            let mut snapshot = Snapshot::new(self.secrets.values().collect());
+            snapshot.omissions.clone_from(&self.omissions);
+            snapshot.mounts.clone_from(&self.selection.stores.qualified);
+            fallback.save(&snapshot);
+        }
+    }
+
+    async fn handle_error(&mut self, error: &ClientError) {
+        if let Some(fallback) = &mut self.fallback {
+            fallback.handle_error(self.session.client(), error).await;
+        }
+    }
+
+    /// The reads of [`Self::fetch`]. After an error, nothing has changed.
     ///
     /// A listing also lacks what the caller may no longer see, so a known secret is removed only if a read finds it deleted.
-    pub(super) async fn fetch(&mut self) -> Result<bool, ClientError> {
+    async fn read_changes(&mut self) -> Result<bool, ClientError> {
         let mut required_names = self.selection.named_secrets();
         let (mut listed_names, mut omissions) = (BTreeSet::new(), BTreeSet::new());
         let mut excluded_names = BTreeSet::new();
@@ -122,14 +223,21 @@ impl<'a> Fetcher<'a> {
 
     /// Reads the known secrets that have changed, and returns whether there were any. If not, nothing is audited.
     pub(super) async fn poll(&mut self) -> Result<bool, ClientError> {
-        let selectors = self.selectors(self.secrets.keys());
-        let changed_values = self
-            .selection
-            .stores
-            .get_many(self.session.client(), selectors)
-            .await?;
+        // The file's values may differ in any way, which only a fetch finds out.
+        if self.is_offline {
+            return Ok(true);
+        }
+        let (stores, selectors) = (&self.selection.stores, self.selectors(self.secrets.keys()));
+        let changed_values = match stores.get_many(self.session.client(), selectors).await {
+            Ok(values) => values,
+            Err(error) => {
+                self.handle_error(&error).await;
+                return Err(error);
+            }
+        };
         let has_changed = !changed_values.is_empty();
         self.remember(changed_values);
+        self.save_fallback();
         Ok(has_changed)
     }
 
@@ -159,6 +267,7 @@ impl<'a> Fetcher<'a> {
             &program.inherited,
         )?;
         program.check_size(&values.variables)?;
+        program.check_mask(&values)?;
         Ok(values)
     }
 

@@ -3,6 +3,7 @@
 use crate::{
     CliError,
     connection::Connection,
+    fallback::FallbackArgs,
     fetcher::Fetcher,
     location::LocationArgs,
     output::Format,
@@ -59,8 +60,19 @@ impl SecretArgs {
     /// fail without a request comes before the login, because a secret ID may be valid only once.
     pub(crate) async fn open<'a>(
         &self,
+        selection: Selection,
+        access: &'a AccessArgs,
+        format: Format,
+    ) -> Result<Fetcher<'a>, CliError> {
+        self.open_with_fallback(selection, access, None, format).await
+    }
+
+    /// Like [`Self::open`]. A fallback replaces both the login and the first read, so with one this also reads.
+    pub(crate) async fn open_with_fallback<'a>(
+        &self,
         mut selection: Selection,
         access: &'a AccessArgs,
+        fallback: Option<&FallbackArgs>,
         format: Format,
     ) -> Result<Fetcher<'a>, CliError> {
         selection.check_options()?;
@@ -88,10 +100,20 @@ impl SecretArgs {
             }
             None => location.or_defaults(resolved_connection.namespace.as_deref(), None),
         };
-        let session = Session::open(connection, resolved_connection, login).await?;
-        let resolver = access.location.resolver(session.client(), &location);
         selection.stores.base = location;
-        Ok(Fetcher::new(session, resolver, selection))
+        let mut session = Session::new(connection, resolved_connection, login)?;
+        let fallback = match fallback {
+            Some(fallback) => {
+                fallback.open(&mut session, &selection, access.location.is_literal(), format)?
+            }
+            None => None,
+        };
+        let mut fetcher = Fetcher::new(session, &access.location, selection);
+        match fallback {
+            Some(fallback) => fetcher.start_with(fallback, format).await?,
+            None => fetcher.log_in_first().await?,
+        }
+        Ok(fetcher)
     }
 
     /// A command line that selects secrets ignores the project file, unless it names that or a stage.

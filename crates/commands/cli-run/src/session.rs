@@ -66,8 +66,9 @@ struct GivenCredential<'a> {
 
 struct RepeatedLogin {
     login: AutomaticLogin,
-    /// Its TTL is that of the last renewal.
+    /// Its TTL is that of the last renewal. Before the first login, its client has no token.
     token: TemporaryToken,
+    has_logged_in: bool,
     logged_in_at: Instant,
     /// `None` while the token needs no replacement.
     next_login: Option<Deadline>,
@@ -81,13 +82,13 @@ struct RepeatedLogin {
 pub(crate) struct Deadline(Instant, SystemTime);
 
 impl<'a> Session<'a> {
-    /// Logs in, if there is a login.
-    pub(crate) async fn open(
+    /// Sends no request. Call [`Self::log_in_first`] before the first one.
+    pub(crate) fn new(
         connection: &'a Connection,
         resolved_connection: ResolvedConnection,
         login: Option<AutomaticLogin>,
     ) -> Result<Self, CliError> {
-        let Some(mut login) = login else {
+        let Some(login) = login else {
             return Ok(Self {
                 // Only a renewal shows the TTL.
                 next_renewal: resolved_connection.token.is_some().then(Deadline::now),
@@ -100,12 +101,16 @@ impl<'a> Session<'a> {
                 leases: None,
             });
         };
-        let token = login.log_in().await?;
+        let token = TemporaryToken {
+            client: login.anonymous_client().clone(),
+            ttl: None,
+        };
         Ok(Self {
-            next_renewal: token.ttl.map(Deadline::of_renewal),
+            next_renewal: None,
             credential: Credential::Login(Box::new(RepeatedLogin {
                 login,
                 token,
+                has_logged_in: false,
                 logged_in_at: Instant::now(),
                 next_login: None,
                 backoff: Backoff::new(LOGIN_PAUSE_MIN, LOGIN_PAUSE_MAX),
@@ -114,6 +119,26 @@ impl<'a> Session<'a> {
             token_generation: 0,
             leases: None,
         })
+    }
+
+    /// Logs in, if there is a login and it has not succeeded yet.
+    pub(crate) async fn log_in_first(&mut self) -> Result<(), CliError> {
+        if let Credential::Login(login) = &mut self.credential
+            && !login.has_logged_in
+        {
+            login.token = login.login.log_in().await?;
+            (login.has_logged_in, login.logged_in_at) = (true, Instant::now());
+            self.next_renewal = login.token.ttl.map(Deadline::of_renewal);
+        }
+        Ok(())
+    }
+
+    /// The auth method and the role, if there is a login.
+    pub(crate) fn describe_role(&mut self) -> Result<Option<String>, CliError> {
+        match &mut self.credential {
+            Credential::Given(_) => Ok(None),
+            Credential::Login(login) => login.login.describe_role().map(Some),
+        }
     }
 
     /// Prepares the session for leases, which only a token can hold.
@@ -248,7 +273,7 @@ impl<'a> Session<'a> {
                 }
                 false
             }
-            Credential::Login(login) if Phrase::InvalidCredential.is_in(denial) => {
+            Credential::Login(login) if login.has_logged_in && Phrase::InvalidCredential.is_in(denial) => {
                 self.next_renewal = None;
                 login.schedule();
                 true
@@ -264,6 +289,7 @@ impl<'a> Session<'a> {
             let _ = token.revoke().await;
         }
         if let Credential::Login(login) = &self.credential
+            && login.has_logged_in
             && let Err(error) = login.token.revoke().await
         {
             format.warn(&format!(

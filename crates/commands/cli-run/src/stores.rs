@@ -17,7 +17,7 @@ pub(crate) struct Stores {
     /// The mount of literal names.
     pub base: Location,
     /// The other mounts, by the `MOUNT//` that selects them.
-    qualified: BTreeMap<String, Location>,
+    pub qualified: BTreeMap<String, Location>,
 }
 
 impl Stores {
@@ -27,6 +27,7 @@ impl Stores {
         resolver: &Resolver,
         names: &[(String, NameKind)],
     ) -> Result<(), CliError> {
+        self.qualified.clear();
         let mut literal_names = Vec::new();
         for (text, kind) in names {
             let (location, name) = resolver.locate(text, *kind).await?;

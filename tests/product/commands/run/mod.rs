@@ -1,9 +1,13 @@
 //! `conclave run`. The programs are shell scripts that print what they were given.
 
+mod certificate;
 mod exec;
+mod fallback;
 mod login;
+mod mask;
 mod project;
 mod supervisor;
+mod templates;
 mod watch;
 
 use conclave_testkit::{TestCluster, programs::assert_succeeded};

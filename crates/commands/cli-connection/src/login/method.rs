@@ -197,6 +197,11 @@ impl LoginOptions {
         self.method.unwrap_or(Method::Token)
     }
 
+    /// Empty for the auth method's default role.
+    pub(super) fn role(&self) -> &str {
+        self.role.as_deref().unwrap_or_default()
+    }
+
     /// Whether nothing selects an auth method. Without a user name, a file holds a token.
     pub(super) fn leaves_method_open(&self, input: &LoginInput) -> bool {
         self.method.is_none()

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::CliError;
 use conclave_client::{Client, ClientError};
+use conclave_files::fingerprint::Fingerprint;
 use conclave_types::credential;
 use futures::{FutureExt, future::BoxFuture};
 use source::Source;
@@ -28,6 +29,8 @@ const REVOCATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// An auth method, and the credentials to log in to it with.
 pub struct AutomaticLogin {
     anonymous: Client,
+    /// That of the auth method.
+    namespace: Option<String>,
     mount: AuthMount,
     options: LoginOptions,
     credentials: Credentials,
@@ -64,6 +67,24 @@ impl AutomaticLogin {
     /// Reads the credentials again, and obtains a new token.
     pub fn log_in(&mut self) -> BoxFuture<'_, Result<TemporaryToken, CliError>> {
         self.request_token().boxed()
+    }
+
+    /// A client of the same nodes without a credential. The clients of the tokens are its clones.
+    pub fn anonymous_client(&self) -> &Client {
+        &self.anonymous
+    }
+
+    /// The auth method and the role, which stay the same when the credentials are rotated. A role ID is hashed, because
+    /// some roles need nothing else.
+    pub fn describe_role(&mut self) -> Result<String, CliError> {
+        let role = match &mut self.credentials {
+            Credentials::AppRole { role_id, .. } | Credentials::WrappedAppRole { role_id, .. } => {
+                Fingerprint::of(role_id.read()?.as_bytes()).to_string()
+            }
+            _ => self.options.role().to_owned(),
+        };
+        let (namespace, path) = (self.namespace.as_deref(), self.options.mount_path());
+        Ok(format!("{}/auth/{path} {role}", namespace.unwrap_or("root")))
     }
 
     /// Whether a program could log in with this variable, given the credentials of the last login.

@@ -155,6 +155,7 @@ impl AutomaticLoginArgs {
         let login = AutomaticLogin {
             mount: AuthMount::new(&anonymous, namespace.as_deref(), options.mount_path())?,
             anonymous,
+            namespace,
             options,
             credentials,
         };

@@ -1,0 +1,132 @@
+//! The options of `run --fallback`, and the messages about its file. `conclave-client` decides when the file is used.
+
+use crate::{CliError, output::Format, selection::Selection, session::Session, units};
+use clap::Args;
+use conclave_client::{Client, ClientError, Fallback, FallbackFile, Snapshot, store::NamedValue};
+use conclave_env::names::Objects;
+use serde_json::json;
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+
+const MAX_AGE_MAX_S: u64 = 365 * 86_400;
+
+// No doc comment: clap would make it the description of a command.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Fallback", next_help_heading(None::<&str>))]
+pub(crate) struct FallbackArgs {
+    /// Keep the secrets in this encrypted file, and start from it if no node can be reached or none has a quorum. A denial
+    /// deletes it
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires_all = ["fallback_key_file", "fallback_max_age_s"],
+        conflicts_with = "credentials"
+    )]
+    fallback: Option<PathBuf>,
+    /// The file with its key, as age-keygen writes it. On the same disk, a key protects little
+    #[arg(long, value_name = "FILE", requires = "fallback")]
+    fallback_key_file: Option<PathBuf>,
+    /// Create the key file if it does not exist
+    #[arg(long, requires = "fallback")]
+    fallback_create_key: bool,
+    /// Use the file for this long after the cluster last confirmed its values, such as 24h. A revocation can take as long to
+    /// reach a disconnected host
+    #[arg(long = "fallback-max-age", value_name = "DURATION", requires = "fallback", value_parser = units::seconds(1..=MAX_AGE_MAX_S))]
+    fallback_max_age_s: Option<u64>,
+    /// Use the file when no node has been ready for this long. Default: 2s
+    #[arg(long = "fallback-timeout", value_name = "DURATION", requires = "fallback", value_parser = units::seconds(1..=86_400))]
+    fallback_timeout_s: Option<u64>,
+    /// Also use the file while the nodes are sealed, although an operator may have sealed them to stop access
+    #[arg(long, requires = "fallback")]
+    fallback_when_sealed: bool,
+}
+
+/// The fallback file of a run.
+pub(crate) struct RunFallback {
+    pub file: FallbackFile,
+    path: PathBuf,
+    format: Format,
+    /// The last warning, which is not repeated until the file has been written.
+    warning: Option<String>,
+}
+
+impl FallbackArgs {
+    /// Reads the key. Returns `None` without `--fallback`. No request is sent.
+    pub(crate) fn open(
+        &self,
+        session: &mut Session<'_>,
+        selection: &Selection,
+        is_literal: bool,
+        format: Format,
+    ) -> Result<Option<RunFallback>, CliError> {
+        let (Some(path), Some(key_path), Some(max_age_s)) =
+            (&self.fallback, &self.fallback_key_file, self.fallback_max_age_s)
+        else {
+            return Ok(None);
+        };
+        if self.fallback_create_key {
+            Fallback::create_key(key_path)?;
+        }
+        let mut settings = Fallback::new(path, key_path, Duration::from_secs(max_age_s));
+        settings.is_used_when_sealed = self.fallback_when_sealed;
+        if let Some(timeout_s) = self.fallback_timeout_s {
+            settings.timeout = Duration::from_secs(timeout_s);
+        }
+        let role = session.describe_role()?;
+        let file = FallbackFile::open(&settings, session.client(), role, describe(selection, is_literal))?;
+        Ok(Some(RunFallback {
+            file,
+            path: settings.path,
+            format,
+            warning: None,
+        }))
+    }
+}
+
+impl RunFallback {
+    pub(crate) fn report_use(&self, snapshot: &Snapshot, reason: &str) {
+        let age_s = snapshot.age().as_secs();
+        self.format.warn(&format!(
+            "{reason}, so the program starts from the fallback file {}, which is {}h{}m{}s old",
+            self.path.display(),
+            age_s / 3_600,
+            age_s / 60 % 60,
+            age_s % 60
+        ));
+    }
+
+    pub(crate) fn save(&mut self, snapshot: &Snapshot<&NamedValue>) {
+        let warning = self.file.save(snapshot).err();
+        self.warn(warning);
+    }
+
+    /// Deletes the file if a request of a watch was denied.
+    pub(crate) async fn handle_error(&mut self, client: &Client, error: &ClientError) {
+        if self.file.is_revoked_by(client, error).await
+            && let Some(warning) = self.file.delete()
+        {
+            self.warn(Some(warning));
+        }
+    }
+
+    fn warn(&mut self, warning: Option<String>) {
+        if let Some(message) = &warning
+            && warning != self.warning
+        {
+            self.format.warn(message);
+        }
+        self.warning = warning;
+    }
+}
+
+/// All that decides which secrets are read. How they become variables and files can change without a new read.
+fn describe(selection: &Selection, is_literal: bool) -> serde_json::Value {
+    let prefixes = selection.prefixes().into_iter();
+    let prefixes = prefixes.map(|(prefix, objects)| (prefix, objects == Objects::Split));
+    json!({
+        "location": selection.stores.base,
+        "literal": is_literal,
+        "secrets": selection.named_secrets(),
+        "prefixes": BTreeSet::from_iter(prefixes),
+        "excluded": BTreeSet::from_iter(&selection.excluded),
+    })
+}

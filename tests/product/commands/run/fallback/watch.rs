@@ -1,0 +1,92 @@
+//! `--fallback` with `--watch`.
+
+use super::{
+    APPROLE, FILE, ONLINE, add_approle, cluster_with, file_path, printed, printed_offline, rotate, run,
+    run_script,
+};
+use crate::commands::run::supervisor::{IDLE, Supervisor, WATCH};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, requests::audit};
+use std::fs;
+
+/// The requests of a watch must succeed on a busy host.
+const OFFLINE_FIRST: &str = "--fallback-timeout 1s";
+
+async fn watch(cluster: &TestCluster, options: &str) -> Supervisor {
+    let script = format!(r#"echo "started $A."; {IDLE}"#);
+    let command = run_script(cluster, &format!("{APPROLE} {WATCH} {options}"), &script);
+    let supervisor = Supervisor::start(cluster, command);
+    supervisor.wait_for("started one.").await;
+    supervisor
+}
+
+async fn read_count(cluster: &TestCluster) -> usize {
+    let entries = audit(cluster).await.into_iter();
+    entries
+        .filter(|entry| entry.action == "get" && entry.secret.as_deref() == Some("app/A"))
+        .count()
+}
+
+async fn wait_for_new_file(cluster: &TestCluster, old: &[u8]) {
+    eventually("the file is replaced", TIMEOUT, async || {
+        let file = fs::read(file_path(cluster)).map_err(|error| error.to_string())?;
+        (file != old)
+            .then_some(())
+            .ok_or_else(|| "it is unchanged".to_owned())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_watch_that_starts_offline_logs_in_later_and_restarts_only_for_a_change() {
+    let mut cluster = cluster_with(&[("app/A", "one")]).await;
+    add_approle(&cluster).await;
+    assert_eq!(printed(&mut run(&cluster, APPROLE, ONLINE)), "one");
+    let (reads, file) = (
+        read_count(&cluster).await,
+        fs::read(file_path(&cluster)).expect("the file"),
+    );
+    cluster.kill(0).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {OFFLINE_FIRST}")).await;
+    assert!(supervisor.output().contains("from the fallback file"));
+
+    cluster.restart(0).await;
+    wait_for_new_file(&cluster, &file).await;
+    assert!(read_count(&cluster).await > reads);
+    rotate(&cluster, "app/A", "two").await;
+    supervisor.wait_for("started two.").await;
+    assert_eq!(supervisor.starts(), 2, "{}", supervisor.output());
+
+    cluster.kill(0).await;
+    let mut command = run(&cluster, APPROLE, OFFLINE_FIRST);
+    assert_eq!(printed_offline(&mut command, "no node can be reached"), "two");
+}
+
+#[tokio::test]
+async fn a_watch_confirms_the_file_and_a_denial_deletes_it() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    let supervisor = watch(&cluster, &format!("{} {ONLINE}", FILE.replace("1h", "5s"))).await;
+    // Only the time of the confirmation can differ.
+    wait_for_new_file(&cluster, &fs::read(file_path(&cluster)).expect("the file")).await;
+    root.delete("sys/policies/acl/app").await.expect(204);
+    supervisor
+        .wait_for("the fallback file secrets.age was deleted")
+        .await;
+    assert!(!file_path(&cluster).exists());
+    assert_eq!(supervisor.starts(), 1, "{}", supervisor.output());
+}
+
+#[tokio::test]
+async fn a_rejected_login_after_an_offline_start_deletes_the_file() {
+    let mut cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    assert_eq!(printed(&mut run(&cluster, APPROLE, ONLINE)), "one");
+    root.delete("auth/approle/role/web").await.expect(204);
+    cluster.kill(0).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {OFFLINE_FIRST}")).await;
+    cluster.restart(0).await;
+    supervisor
+        .wait_for("the fallback file secrets.age was deleted")
+        .await;
+    assert!(!file_path(&cluster).exists());
+}
