@@ -77,6 +77,9 @@ async fn credentials_end_with_the_program_however_it_ends() {
     );
 
     assert_fails(run_script(&fixture, &token, reader, "exit 42"), 42, "");
+    let script = r#"echo "password=$DB_PASSWORD." >&2; exit 42"#;
+    let masked = run_script(&fixture, &token, &format!("{reader} --mask"), script);
+    assert_fails(masked, 42, "password=***.");
     let missing_program = command(&fixture.cluster, &token, &format!("run {reader} -- /nonexistent"));
     assert_fails(missing_program, 127, "cannot run");
     let one_missing = format!("{reader} --credentials B=database/creds/missing");

@@ -9,8 +9,9 @@
 //! ```
 
 use super::{
+    mask::{self, Mask},
     memory_files::{MemoryFiles, descriptor_path},
-    values::ValueMap,
+    values::{ValueMap, Values},
 };
 use crate::{CliError, output::Format};
 use conclave_platform::{exec_limit_bytes, own_executable, terminate_with_parent};
@@ -36,6 +37,8 @@ pub(super) struct Program {
     pub name: OsString,
     pub arguments: Vec<OsString>,
     pub inherited: BTreeMap<OsString, OsString>,
+    /// Whether secrets are hidden in its output, which needs the supervisor.
+    pub is_masked: bool,
 }
 
 impl Program {
@@ -59,6 +62,14 @@ impl Program {
         )))
     }
 
+    /// Checks that `--mask` can hide these values.
+    pub(super) fn check_mask(&self, values: &Values) -> Result<(), CliError> {
+        if self.is_masked {
+            mask::check_size(values)?;
+        }
+        Ok(())
+    }
+
     /// Replaces this process with the program. If that fails, the process exits with a shell's exit code.
     pub(super) fn exec(
         &self,
@@ -74,19 +85,26 @@ impl Program {
 
     /// Starts the program as a child, which the caller must reap. Call it on the main thread, because the child gets SIGTERM
     /// when the calling thread exits.
-    pub(super) fn spawn(&self, variables: &ValueMap, files: &MemoryFiles) -> Result<Pid, CliError> {
+    pub(super) fn spawn(
+        &self,
+        variables: &ValueMap,
+        files: &MemoryFiles,
+        mask: Option<&Mask>,
+    ) -> Result<Pid, CliError> {
         let descriptors: Vec<String> = files
             .descriptors()
             .map(|(variable, descriptor)| format!("{variable}={descriptor}"))
             .collect();
         let launcher = own_executable()?;
-        self.command(launcher.as_os_str(), variables)
+        let mut command = self.command(launcher.as_os_str(), variables);
+        command
             .arg0(LAUNCHER_NAME)
             .envs(files.named_paths())
             .args([process::id().to_string(), descriptors.join(",")])
             .arg(&self.name)
-            .args(&self.arguments)
-            .spawn()
+            .args(&self.arguments);
+        mask.map_or(Ok(()), |mask| mask.redirect(&mut command))
+            .and_then(|()| command.spawn())
             .map(|child| Pid::from_child(&child))
             .map_err(|error| {
                 let (name, launcher) = (self.name.display(), launcher.display());
@@ -166,6 +184,7 @@ mod tests {
             name: "true".into(),
             arguments: Vec::new(),
             inherited: BTreeMap::new(),
+            is_masked: false,
         };
         let variables = |count: usize| -> ValueMap {
             let entry = |index| (format!("V{index}"), Zeroizing::new(vec![b'x'; 100_000]));

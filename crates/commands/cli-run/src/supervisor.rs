@@ -3,6 +3,7 @@
 
 use super::{
     launch::Program,
+    mask::Mask,
     memory_files::MemoryFiles,
     process_tree::ProcessTree,
     signals::{self, ReceivedSignal},
@@ -13,7 +14,14 @@ use super::{
 use crate::{CliError, output::print_stderr};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpgid, getpgrp, getpid, kill_process, wait};
 use signal_hook::low_level::{emulate_default_handler, signal_name};
-use std::{convert::Infallible, future, io, pin::pin, process, time::Duration};
+use std::{
+    convert::Infallible,
+    future,
+    io::{self, Write},
+    pin::pin,
+    process,
+    time::Duration,
+};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
@@ -34,6 +42,37 @@ pub(super) enum ChangeAction {
 /// Supervises the program until it exits, and returns its status. The files are dropped then.
 pub(super) async fn supervise(
     program: &Program,
+    values: Values,
+    files: MemoryFiles,
+    watch: Option<(Watcher<'_, '_>, ChangeAction)>,
+    signals: &mut mpsc::Receiver<ReceivedSignal>,
+) -> Result<WaitStatus, CliError> {
+    let mut mask = program
+        .is_masked
+        .then(Mask::start)
+        .transpose()
+        .map_err(to_error)?;
+    let result = run_program(program, mask.as_mut(), values, files, watch, signals).await;
+    if let Some(mask) = mask
+        && let Err(error) = mask.finish(interruption(signals)).await
+    {
+        let message = format!("cannot write the program's output: {error}");
+        // The program could not see that its last writes failed.
+        if result
+            .as_ref()
+            .is_ok_and(|status| status.exit_status() == Some(0))
+        {
+            return Err(CliError::Other(message));
+        }
+        // Standard error may be the stream that failed.
+        let _ = writeln!(io::stderr(), "conclave: {message}");
+    }
+    result
+}
+
+async fn run_program(
+    program: &Program,
+    mut mask: Option<&mut Mask>,
     mut values: Values,
     mut files: MemoryFiles,
     watch: Option<(Watcher<'_, '_>, ChangeAction)>,
@@ -41,8 +80,11 @@ pub(super) async fn supervise(
 ) -> Result<WaitStatus, CliError> {
     let tree = ProcessTree::new().map_err(to_error)?;
     let terminal = Terminal::open();
+    if let Some(mask) = &mut mask {
+        mask.add(&values);
+    }
     files.write(&values.files)?;
-    let mut child = Child::new(program.spawn(&values.variables, &files)?);
+    let mut child = Child::new(program.spawn(&values.variables, &files, mask.as_deref())?);
     let Some((mut watcher, action)) = watch else {
         let Err(status) = child.run_until(future::pending::<Infallible>(), signals).await;
         return Ok(status);
@@ -53,6 +95,9 @@ pub(super) async fn supervise(
             Ok(new_values) => new_values,
             Err(status) => return Ok(status),
         };
+        if let Some(mask) = &mut mask {
+            mask.add(&new_values);
+        }
         let names = new_values.names_that_differ_from(&values).join(", ");
         match action {
             // The program is shutting down, and must not come back.
@@ -74,14 +119,14 @@ pub(super) async fn supervise(
                     return Ok(status);
                 }
                 files.write(&new_values.files)?;
-                child = Child::new(program.spawn(&new_values.variables, &files)?);
+                child = Child::new(program.spawn(&new_values.variables, &files, mask.as_deref())?);
             }
             ChangeAction::Signal(signal) => {
                 let signal_label = signal_name(signal.as_raw()).unwrap_or("the signal");
                 print_stderr(&format!(
                     "conclave: {names} changed; sending {signal_label} to {name}"
                 ));
-                if new_values.variables != values.variables {
+                if new_values.has_stale_variables(&values) {
                     print_stderr(
                         "conclave: a running program keeps its old variables; pass the secret with --file, or omit \
                          --signal to restart the program",
