@@ -354,6 +354,7 @@ async fn ci_roles_are_bound_to_the_audience_repository_branch_and_event() {
             result["snippets"][0]["text"].as_str().expect("a snippet"),
             claims["aud"].as_str().expect("an audience"),
         );
+        assert_contains(&result["snippets"][0]["text"].to_string(), " --mask -- ./");
         let log_in = async |changes: &[(&str, &str)]| {
             let mut claims = claims.clone();
             for (claim, value) in changes {

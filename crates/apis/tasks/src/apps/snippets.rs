@@ -191,6 +191,10 @@ impl<'a> SnippetContext<'a> {
             }
         }
         words.extend(self.credential_options(app));
+        // The platforms mask only the secrets that they store.
+        if matches!(app.settings.login, AppLogin::Github(_) | AppLogin::Gitlab(_)) {
+            words.push("--mask".to_owned());
+        }
         words.extend(["--".to_owned(), format!("./{}", app.name)]);
         words
     }
