@@ -158,6 +158,51 @@ func TestStorePolls(t *testing.T) {
 	check(t, c.Delete(ctx, name))
 }
 
+func TestKeyring(t *testing.T) {
+	ctx, c := t.Context(), client(t)
+	name := prefix() + "keyring"
+	_, err := c.GetKeyring(ctx, name)
+	mustBe(t, err, api.ErrNotFound)
+
+	mustPut(t, c, name, "one", 1)
+	mustPut(t, c, name, "deleted", 2)
+	mustPut(t, c, name, "staged", 3)
+	check(t, c.DeleteVersion(ctx, name, 2))
+	keyring, err := c.GetKeyring(ctx, name)
+	check(t, err)
+	mustHold(t, keyring, 1, "one", "", "staged", "")
+
+	// An update adds the new version, and keeps one that was deleted since.
+	check(t, c.CreateVersion(ctx, name, 4, []byte("four")))
+	check(t, c.DeleteVersion(ctx, name, 1))
+	check(t, keyring.Update(ctx))
+	mustHold(t, keyring, 4, "one", "", "staged", "four")
+	check(t, c.Delete(ctx, name))
+}
+
+// The Rust test has given both secrets the versions "one" and "two", and made the first one unreadable.
+func TestKeyringWithUnreadableVersions(t *testing.T) {
+	c := client(t)
+	keyring, err := c.GetKeyring(t.Context(), "soft-deleted")
+	check(t, err)
+	mustHold(t, keyring, 2, "", "two")
+	_, err = c.GetKeyring(t.Context(), "disabled")
+	mustBe(t, err, api.ErrNotFound)
+}
+
+// mustHold checks the versions from 1 on. An empty value means that the keyring lacks that version.
+func mustHold(t *testing.T, keyring *setec.Keyring, active api.SecretVersion, values ...string) {
+	t.Helper()
+	if version, value := keyring.Active(); version != active || string(value) != values[active-1] {
+		t.Fatalf("the active key is %q, version %d, not version %d", value, version, active)
+	}
+	for index, want := range values {
+		if got, ok := keyring.Get(api.SecretVersion(index + 1)); string(got) != want || ok != (want != "") {
+			t.Fatalf("version %d is %q, %v, not %q", index+1, got, ok, want)
+		}
+	}
+}
+
 func mustPut(t *testing.T, c setec.Client, name, value string, want api.SecretVersion) {
 	t.Helper()
 	got, err := c.Put(t.Context(), name, []byte(value))

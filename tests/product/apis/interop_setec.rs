@@ -3,7 +3,9 @@
 use conclave_testkit::{
     TestCluster,
     go::{GoModule, version_in},
+    scaleway::{Scaleway, id},
 };
+use serde_json::json;
 
 #[tokio::test]
 async fn the_upstream_client_works() {
@@ -11,6 +13,21 @@ async fn the_upstream_client_works() {
         return;
     };
     let cluster = TestCluster::builder().nodes(3).start().await;
+    // States that setec does not have, for the keyring's test.
+    let scaleway = Scaleway::full(&cluster).await;
+    for name in ["soft-deleted", "disabled"] {
+        let secret = scaleway.create(name, json!({})).await;
+        scaleway.add(id(&secret), b"one").await;
+        scaleway.add(id(&secret), b"two").await;
+        let version = format!("secrets/{}/versions/1", id(&secret));
+        match name {
+            "disabled" => scaleway
+                .post(&format!("{version}/disable"), json!({}))
+                .await
+                .expect(200),
+            _ => scaleway.delete(&version).await.expect(204),
+        };
+    }
     // Test against every node, including the leader.
     for node in 0..cluster.len() {
         let mut environment = cluster.command();
