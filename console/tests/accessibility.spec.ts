@@ -25,3 +25,13 @@ test("the chosen theme overrides the system's, and is remembered", async ({ page
   await page.reload();
   await expect(page.locator("html")).toHaveCSS("color-scheme", "dark");
 });
+
+test("a short window scrolls the sections, and keeps the account in view", async ({ page, cluster }) => {
+  await page.setViewportSize({ width: 1100, height: 480 });
+  await logIn(page, cluster, "ada");
+  await expect(page.getByRole("button", { name: /^Account/ })).toBeInViewport({ timeout: 2000 });
+  const last = page.getByRole("navigation", { name: "Main" }).getByRole("link").last();
+  await last.focus();
+  await expect(last).toBeInViewport();
+  await expectAccessible(page);
+});

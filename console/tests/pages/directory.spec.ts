@@ -135,6 +135,17 @@ test("a selection takes whole directories, and leaves out what is not allowed", 
   expect(await cluster.audit({ secret: "picked/*", outcome: "denied", since_ms })).toEqual([]);
 });
 
+test("a toast does not cover the save bar at the end of a directory", async ({ page, cluster }) => {
+  await fill(cluster, "toasted/", { a: "1", b: "1" });
+  await page.setViewportSize({ width: 1100, height: 480 });
+  await logIn(page, cluster, "ada", "/secrets/secret/toasted/");
+  await change(page, "a", "2");
+  await button(page, "Copy b").click();
+  await page.evaluate(() => scrollTo(0, document.documentElement.scrollHeight));
+  const [toast, review] = [await page.locator(".toast").boundingBox(), await button(page, "Review").boundingBox()];
+  expect(toast && review && review.y - toast.y - toast.height).toBeGreaterThan(0);
+});
+
 test("a KV v1 directory warns that it keeps no versions", async ({ page, cluster }) => {
   await cluster.vault("sys/mounts/flat", { type: "kv", options: { version: "1" } });
   for (const name of ["a", "b"]) await cluster.vault(`flat/${name}`, { key: "old" });
