@@ -21,6 +21,8 @@ pub(crate) struct Certificate {
     pub(crate) not_before: String,
     pub(crate) not_after: String,
     #[serde(skip)]
+    pub(crate) not_before_s: i64,
+    #[serde(skip)]
     pub(crate) not_after_s: i64,
     #[serde(skip)]
     pub(crate) is_root: bool,
@@ -54,6 +56,7 @@ impl Certificate {
             is_ca: certificate.is_ca == Some(true),
             not_before: format_time_s(certificate.not_before_s),
             not_after: format_time_s(certificate.not_after_s),
+            not_before_s: certificate.not_before_s,
             not_after_s: certificate.not_after_s,
             is_root: certificate.chain_entry.is_root(),
             pem: encode_pem("CERTIFICATE", der),

@@ -92,23 +92,24 @@ struct OrderArgs {
     mount: MountArgs,
 }
 
+/// A type of key that the CLI can generate.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum LocalKeyType {
+pub enum LocalKeyType {
     EcdsaP256,
     EcdsaP384,
     Ed25519,
 }
 
 #[derive(Deserialize)]
-struct IssueResponse {
+pub(crate) struct IssueResponse {
     certificate: String,
-    ca_chain: Option<Vec<String>>,
+    pub(crate) ca_chain: Option<Vec<String>>,
     private_key: Option<SecretText>,
 }
 
 /// The names of a request, by their form.
-struct Names<'a> {
-    common_name: Option<&'a str>,
+pub(crate) struct Names<'a> {
+    pub(crate) common_name: Option<&'a str>,
     alternatives: Vec<(&'a str, SanType)>,
 }
 
@@ -163,10 +164,7 @@ impl Issue {
         role: &str,
         names: &Names<'_>,
     ) -> Result<(IssueResponse, Zeroizing<String>), CliError> {
-        let (key, request) = generate(self.key_type.unwrap_or(LocalKeyType::EcdsaP256), names)
-            .map_err(|error| CliError::Other(format!("cannot create a key and its request: {error}")))?;
-        let mut fields = names.fields();
-        fields["csr"] = request.into();
+        let (key, fields) = names.with_new_key(self.key_type)?;
         let refusal = match self.order.send(mount, role, "sign", fields, true).await {
             Ok(response) => return Ok((response, key)),
             Err(error) if self.key_type.is_none() && needs_remote_key(&error) => error,
@@ -245,7 +243,7 @@ impl OrderArgs {
 
 impl IssueResponse {
     /// The certificate, and what a server presents: it and its chain without roots.
-    fn chain(&self) -> Result<(Certificate, String), CliError> {
+    pub(crate) fn chain(&self) -> Result<(Certificate, String), CliError> {
         let certificate = Certificate::from_pem(&self.certificate)?;
         let mut chain = certificate.pem.clone();
         for issuer in self.ca_chain.iter().flatten() {
@@ -259,7 +257,7 @@ impl IssueResponse {
 }
 
 impl<'a> Names<'a> {
-    fn parse(names: &'a [String]) -> Result<Self, CliError> {
+    pub(crate) fn parse(names: &'a [String]) -> Result<Self, CliError> {
         let mut alternatives = Vec::new();
         for name in names {
             // The request's fields are lists with commas.
@@ -285,6 +283,18 @@ impl<'a> Names<'a> {
             common_name: first.map(|(name, _)| *name),
             alternatives,
         })
+    }
+
+    /// A new private key in PEM, and the fields with its CSR.
+    pub(crate) fn with_new_key(
+        &self,
+        key_type: Option<LocalKeyType>,
+    ) -> Result<(Zeroizing<String>, Value), CliError> {
+        let (key, request) = generate(key_type.unwrap_or(LocalKeyType::EcdsaP256), self)
+            .map_err(|error| CliError::Other(format!("cannot create a key and its request: {error}")))?;
+        let mut fields = self.fields();
+        fields["csr"] = request.into();
+        Ok((key, fields))
     }
 
     /// A policy may restrict fields, so none is sent without need.

@@ -8,6 +8,7 @@
 //! | `files` | starts output files without losing a key or an owner |
 //! | `setup` | `setup` and `renew-issuer` |
 //! | `issue` | `issue` and `sign` |
+//! | `local_order` | the same request for `conclave run --certificate` |
 //! | `inventory` | `inventory` and `show` |
 //! | `published` | `issuer`, `chain` and `crl`, which need no token |
 //! | `offline` | `request-issuer` and `install-issuer` |
@@ -27,6 +28,7 @@ mod import;
 mod inventory;
 mod issue;
 mod krl;
+mod local_order;
 mod mount;
 mod offline;
 mod published;
@@ -41,7 +43,9 @@ pub use conclave_cli_admin::engine::Mount;
 pub use files::{protect_private_key, read_start};
 pub use import::{enable_mount, parse_issuer_name};
 pub use inventory::Inventory;
+pub use issue::LocalKeyType;
 pub use krl::MountKrl;
+pub use local_order::{LocalOrder, SignedCertificate};
 pub use mount::{Engine, ISSUER, MountArgs, ROLE};
 pub use revocation::{Revocations, read_krl, send_revocation};
 pub use revoke::{Revoke, RevokedCertificate, visible_mounts};

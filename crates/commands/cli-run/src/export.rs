@@ -5,6 +5,7 @@ use crate::{
     options::{AccessArgs, SecretArgs},
     output::{Format, is_terminal_control, write_bytes},
     selection::{Selection, invalid},
+    template::Template,
 };
 use clap::{Args, ValueEnum};
 use conclave_cli_io::replacement::{Replacement, read_start};
@@ -27,6 +28,9 @@ pub struct Export {
     /// The format to write. Default: dotenv, or json with --json and no --output
     #[arg(long, value_name = "FORMAT")]
     format: Option<ExportFormat>,
+    /// Render this Go template with the variables instead, as in {{ .DB_PASSWORD | json }}
+    #[arg(long, value_name = "FILE", conflicts_with = "format")]
+    template: Option<PathBuf>,
     /// Write to this file, with mode 0600, instead of standard output
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -74,6 +78,11 @@ impl Export {
 
     async fn fetch_and_write(self, format: Format) -> Result<(), CliError> {
         let path = self.output.as_deref().filter(|path| *path != Path::new("-"));
+        if self.template.is_some() && format == Format::Json && path.is_none() {
+            return Err(CliError::Usage(
+                "--json prints JSON; remove it or --template, or add --output".to_owned(),
+            ));
+        }
         let syntax = match (self.format, format) {
             (Some(ExportFormat::Json), _) => Syntax::Json,
             (None, Format::Json) if path.is_none() => Syntax::Json,
@@ -86,8 +95,16 @@ impl Export {
             (Some(ExportFormat::Docker), _) => Syntax::Docker,
             (Some(ExportFormat::Shell), _) => Syntax::Shell,
         };
+        let template = self.template.as_deref().map(Template::read).transpose()?;
         let variables = self.fetch(format).await?;
-        let text = syntax.render(&variables).map_err(invalid)?;
+        let text = match &template {
+            Some(template) => {
+                let variables = variables.iter();
+                let values = variables.map(|variable| (variable.name.as_str(), variable.value.as_slice()));
+                template.render(&Vec::from_iter(values))?
+            }
+            None => syntax.render(&variables).map_err(invalid)?,
+        };
 
         let Some(path) = path else {
             if io::stdout().is_terminal() && text.contains(is_terminal_control) {
@@ -107,8 +124,9 @@ impl Export {
         file.finish()?;
         let (count, path) = (variables.len(), path.display().to_string());
         let summary = serde_json::json!({"file": path, "variables": count});
-        format.print_to(stream, &summary, || {
-            format!("wrote {} to {path}", counted(count, "variable"))
+        format.print_to(stream, &summary, || match &self.template {
+            Some(template) => format!("rendered {} to {path}", template.display()),
+            None => format!("wrote {} to {path}", counted(count, "variable")),
         })
     }
 

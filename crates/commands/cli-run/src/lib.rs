@@ -1,15 +1,20 @@
 //! `conclave run`, which starts a program with secrets in its environment or in in-memory files; `conclave export`, which
 //! writes the same variables as text; and `conclave project`, which approves the project files of both.
 //!
-//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env`, `conclave-platform` and the crates below them.
+//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-cli-pki`, `conclave-env`, `conclave-platform` and
+//! the crates below them.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod certificate;
 mod credentials;
 mod export;
+mod fallback;
 mod fetcher;
+mod generated_files;
 mod inherited;
 mod launch;
+mod mask;
 mod memory_files;
 mod named_files;
 mod options;
@@ -22,6 +27,7 @@ mod session;
 mod signals;
 mod stores;
 mod supervisor;
+mod template;
 mod terminal;
 mod values;
 mod watcher;
@@ -30,7 +36,8 @@ pub use export::Export;
 pub use launch::exec_if_launcher;
 pub use project::ProjectCommand;
 
-use clap::{Args, ValueHint};
+use certificate::CertificateArgs;
+use clap::{ArgGroup, Args, ValueHint};
 use conclave_cli_connection::{connection, join, location};
 use conclave_cli_io::{
     CliError, fields, omissions,
@@ -38,8 +45,10 @@ use conclave_cli_io::{
     units,
 };
 use credentials::{CredentialOption, Credentials, WatchTiming};
+use fallback::FallbackArgs;
 use fetcher::Fetcher;
 use futures::{FutureExt, future::BoxFuture};
+use generated_files::GeneratedFiles;
 use launch::Program;
 use memory_files::MemoryFiles;
 use named_files::NamedFiles;
@@ -48,7 +57,6 @@ use reference::Reference;
 use rustix::process::{Signal, WaitStatus};
 use selection::{Layer, Selection};
 use std::{
-    collections::BTreeSet,
     env,
     ffi::{OsStr, OsString},
     future,
@@ -56,18 +64,20 @@ use std::{
     time::Duration,
 };
 use supervisor::{ChangeAction, catch_signals, die_of, exit_like, interruption, supervise};
-use values::Values;
+use template::TemplateOption;
+use values::{ValueMap, Values};
 use watcher::Watcher;
 
 /// Run a program with secrets in its environment
 ///
 /// Reads the selected secrets, and then replaces itself with the program, so signals and the exit code are the program's.
 /// Exits with 127 if the program does not exist, and with 126 if it cannot be executed. The program does not inherit
-/// Conclave's credentials, and no secret is written to disk.
+/// Conclave's credentials, and without --fallback no secret is written to disk.
 ///
 /// If no option selects secrets, the nearest .conclave.toml does, once you have approved it. Only --env, --file and
 /// --credentials override an inherited variable. A variable of a loader, interpreter, proxy or CA needs one of them, or --allow.
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("any_file").multiple(true)))]
 pub struct Run {
     #[command(flatten)]
     secrets: SecretArgs,
@@ -79,11 +89,15 @@ pub struct Run {
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
     /// Put a secret into a private in-memory file, and set a variable to its path. Can be repeated
-    #[arg(long, value_name = "NAME=PATH[#FIELD]", value_parser = Reference::parse)]
+    #[arg(long, value_name = "NAME=PATH[#FIELD]", value_parser = Reference::parse, group = "any_file")]
     file: Vec<Reference>,
+    /// Render a Go template with the variables, as in {{ .DB_PASSWORD | json }}, into a private file on tmpfs, and set a
+    /// variable to its path. Can be repeated
+    #[arg(long, value_name = "NAME=FILE", value_parser = TemplateOption::parse, group = "any_file")]
+    template: Vec<TemplateOption>,
     /// Give the files of --file ordinary paths, as ssh and some runtimes need: in a private directory on tmpfs, which is removed
-    /// when the program exits. Default for DIR: XDG_RUNTIME_DIR or /dev/shm
-    #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true, requires = "file")]
+    /// when the program exits. --template and --certificate imply it. Default for DIR: XDG_RUNTIME_DIR or /dev/shm
+    #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true, requires = "any_file")]
     named_files: Option<Option<PathBuf>>,
     /// Fetch a database user or AWS credentials, such as database/creds/checkout, renew them, and revoke them when the program
     /// exits. Sets DB_USERNAME and DB_PASSWORD, or AWS's usual variables. NAME replaces DB or AWS, and with #FIELD names one
@@ -93,10 +107,13 @@ pub struct Run {
     /// Let the program inherit this credential variable, such as VAULT_TOKEN. Can be repeated
     #[arg(long, value_name = "NAME")]
     keep_env: Vec<String>,
+    /// Replace the secrets in the program's standard output and error with ***. The program then writes to pipes
+    #[arg(long)]
+    mask: bool,
     /// Supervise the program, and restart it when a secret changes or credentials must be replaced. It keeps running during an outage
     #[arg(long)]
     watch: bool,
-    /// On a change, rewrite the files of --file and send this signal, such as HUP, instead of restarting
+    /// On a change, rewrite the program's files and send this signal, such as HUP, instead of restarting
     #[arg(long, value_name = "SIGNAL", requires = "watch", value_parser = signals::parse_signal)]
     signal: Option<Signal>,
     /// How often to poll for changes. Every sixth poll also looks for new secrets below the prefixes
@@ -112,6 +129,10 @@ pub struct Run {
         value_parser = units::seconds(1..=86_400)
     )]
     stop_timeout_s: u64,
+    #[command(flatten)]
+    certificate_args: CertificateArgs,
+    #[command(flatten)]
+    fallback: FallbackArgs,
     /// The program and its arguments. No shell is involved
     #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true, value_hint = ValueHint::CommandWithArguments)]
     command: Vec<OsString>,
@@ -135,23 +156,28 @@ impl Run {
 
     async fn fetch_and_start(self, format: Format) -> Result<(), CliError> {
         self.check_platform()?;
-        let named_files = self
-            .named_files
-            .as_ref()
-            .map(|parent| NamedFiles::new(parent.as_deref()));
-        let mut files = MemoryFiles::new(named_files.transpose()?);
-        let mut fetcher = self.secrets.open(self.selection()?, &self.access, format).await?;
+        let (mut files, mut generated_files) = self.files()?;
+        let selection = self.selection(&generated_files)?;
+        let mut fetcher = self
+            .secrets
+            .open_with_fallback(selection, &self.access, Some(&self.fallback), format)
+            .await?;
         if !self.credentials.is_empty() {
-            return self.run_with_credentials(fetcher, files, format).await;
+            return self
+                .run_with_credentials(fetcher, files, generated_files, format)
+                .await;
         }
         let program = self.program(&fetcher);
-        let values = first_values(&mut fetcher, &program, format).await;
+        let values = match first_values(&mut fetcher, &program, format).await {
+            Ok(values) => generated_files.add_first(values, &fetcher, format).await,
+            error => error,
+        };
         if let Ok(values) = &values {
             report_shadowed(&values.shadowed, format);
         }
         let result = match values {
             Ok(values) if self.watch => {
-                let watcher = Watcher::new(&mut fetcher, None, &program, self.interval());
+                let watcher = Watcher::new(&mut fetcher, None, generated_files, &program, self.interval());
                 let watch = Some((watcher, self.change_action()));
                 let result =
                     async { supervise(&program, values, files, watch, &mut catch_signals()?).await }.await;
@@ -162,11 +188,11 @@ impl Run {
                 fetcher.session.close(format).await;
                 drop(fetcher);
                 let values = values?;
-                if self.named_files.is_none() {
+                if !self.has_named_files() && !self.mask {
                     files.write(&values.files)?;
                     return program.exec(&values.variables, &files, format);
                 }
-                // This process stays to remove the files.
+                // This process stays to remove the files, or to mask the output.
                 supervise(&program, values, files, None, &mut catch_signals()?).await
             }
         };
@@ -178,6 +204,7 @@ impl Run {
         &self,
         mut fetcher: Fetcher<'_>,
         files: MemoryFiles,
+        generated_files: GeneratedFiles,
         format: Format,
     ) -> Result<(), CliError> {
         let watch = self.interval().map(|interval| WatchTiming {
@@ -186,7 +213,7 @@ impl Run {
         });
         let mut credentials = Credentials::new(&self.credentials, fetcher.namespace(), watch, format);
         let result = self
-            .start_with_credentials(&mut fetcher, &mut credentials, files, format)
+            .start_with_credentials(&mut fetcher, &mut credentials, files, generated_files, format)
             .await;
         credentials.close().await;
         fetcher.session.close(format).await;
@@ -201,6 +228,7 @@ impl Run {
         fetcher: &mut Fetcher<'_>,
         credentials: &mut Credentials,
         files: MemoryFiles,
+        mut generated_files: GeneratedFiles,
         format: Format,
     ) -> Result<Ending, CliError> {
         fetcher.session.hold_leases(self.watch)?;
@@ -222,16 +250,61 @@ impl Run {
                 "both --credentials and --env or --file set {variable}"
             )));
         }
+        if let Some(name) = generated_files
+            .variables()
+            .iter()
+            .find(|name| variables.contains_key(*name))
+        {
+            return Err(CliError::Usage(format!(
+                "both --credentials and --template or --certificate set {name}"
+            )));
+        }
         for name in variables.keys() {
             program.inherited.remove(OsStr::new(name));
         }
         let values = values.with_credentials(variables);
         program.check_size(&values.variables)?;
+        program.check_mask(&values)?;
+        let values = tokio::select! {
+            biased;
+            signal = interruption(&mut signals) => return Ok(Ending::Interrupted(signal)),
+            values = generated_files.add_first(values, fetcher, format) => values?,
+        };
         report_shadowed(&values.shadowed, format);
-        let watcher = Watcher::new(fetcher, Some(credentials), &program, self.interval());
+        let watcher = Watcher::new(
+            fetcher,
+            Some(credentials),
+            generated_files,
+            &program,
+            self.interval(),
+        );
         let watch = Some((watcher, self.change_action()));
         let status = supervise(&program, values, files, watch, &mut signals).await?;
         Ok(Ending::Exited(status))
+    }
+
+    fn generates_files(&self) -> bool {
+        !self.template.is_empty() || self.certificate_args.is_given()
+    }
+
+    /// Generated files need ordinary paths, because they refer to each other and are replaced together.
+    fn has_named_files(&self) -> bool {
+        self.named_files.is_some() || self.generates_files()
+    }
+
+    /// Reads the templates, and decides where the files will be.
+    fn files(&self) -> Result<(MemoryFiles, GeneratedFiles), CliError> {
+        let certificate = self
+            .certificate_args
+            .prepare(Duration::from_secs(self.interval_s))?;
+        let mut generated_files = GeneratedFiles::new(&self.template, certificate)?;
+        if !self.has_named_files() {
+            return Ok((MemoryFiles::new(None), generated_files));
+        }
+        let parent = self.named_files.as_ref().and_then(Option::as_deref);
+        let named_files = NamedFiles::new(parent, self.generates_files())?;
+        generated_files.locate(&named_files, self.file.iter().map(|file| file.variable.clone()));
+        Ok((MemoryFiles::new(Some(named_files)), generated_files))
     }
 
     /// `None` without `--watch`.
@@ -245,6 +318,12 @@ impl Run {
         if !self.file.is_empty() {
             conclave_platform::check_memory_files().map_err(|error| needs_linux("--file", error))?;
         }
+        if !self.template.is_empty() {
+            conclave_platform::check_supervision().map_err(|error| needs_linux("--template", error))?;
+        }
+        if self.mask {
+            conclave_platform::check_supervision().map_err(|error| needs_linux("--mask", error))?;
+        }
         if self.watch {
             conclave_platform::check_supervision().map_err(|error| needs_linux("--watch", error))?;
         }
@@ -255,14 +334,15 @@ impl Run {
     }
 
     /// What the options of only this command select.
-    fn selection(&self) -> Result<Selection, CliError> {
+    fn selection(&self, generated_files: &GeneratedFiles) -> Result<Selection, CliError> {
         let environment = inherited::without_credentials(env::vars_os().collect(), &|_, _| false, &[]);
         let read = |path: &PathBuf| references_file::read(path, &environment).map(Layer::Assignments);
         Ok(Selection {
             layers: self.env_file.iter().map(read).collect::<Result<_, _>>()?,
             explicit: self.env.clone(),
             files: self.file.clone(),
-            has_credentials: !self.credentials.is_empty(),
+            generated: generated_files.variables(),
+            has_credentials: !self.credentials.is_empty() || self.certificate_args.is_given(),
             ..Selection::default()
         })
     }
@@ -278,6 +358,7 @@ impl Run {
             name: name.clone(),
             arguments: arguments.to_vec(),
             inherited,
+            is_masked: self.mask,
         }
     }
 
@@ -296,13 +377,15 @@ async fn first_values(
     fetcher.fetch_first(format).await?;
     let values = fetcher.values(program)?;
     // Other commands renew a device's certificate when they return.
-    join::run_and_renew(future::ready(Ok(())), format).await?;
+    if !fetcher.is_offline() {
+        join::run_and_renew(future::ready(Ok(())), format).await?;
+    }
     Ok(values)
 }
 
-fn report_shadowed(variables: &BTreeSet<String>, format: Format) {
+fn report_shadowed(variables: &ValueMap, format: Format) {
     if format == Format::Text && !variables.is_empty() {
-        let names = variables.iter().cloned().collect::<Vec<_>>().join(", ");
+        let names = variables.keys().cloned().collect::<Vec<_>>().join(", ");
         print_stderr(&format!(
             "conclave: already set, so not taken from the store: {names}; unset them, or override them with --env"
         ));

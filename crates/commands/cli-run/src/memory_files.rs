@@ -32,6 +32,11 @@ impl MemoryFiles {
 
     /// Creates the files, or gives them new contents at the same paths.
     pub(super) fn write(&mut self, contents: &ValueMap) -> Result<(), CliError> {
+        if let Some(named) = &mut self.named {
+            let result = named.write(contents);
+            return result
+                .map_err(|error| CliError::Other(format!("cannot write the program's files: {error}")));
+        }
         for (variable, content) in contents {
             self.write_one(variable, content).map_err(|error| {
                 CliError::Other(format!("cannot write the in-memory file for {variable}: {error}"))
@@ -52,9 +57,6 @@ impl MemoryFiles {
     }
 
     fn write_one(&mut self, variable: &str, content: &[u8]) -> io::Result<()> {
-        if let Some(named) = &mut self.named {
-            return named.write(variable, content);
-        }
         if !self.anonymous.contains_key(variable) {
             let file = create_memory_file("conclave-secret")?;
             file.set_permissions(Permissions::from_mode(0o400))?;

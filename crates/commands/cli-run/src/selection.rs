@@ -34,7 +34,9 @@ pub(crate) struct Selection {
     pub explicit: Vec<Reference>,
     /// From `--file`.
     pub files: Vec<Reference>,
-    /// Whether `--credentials` is given.
+    /// The variables of `--template` and `--certificate`.
+    pub generated: Vec<String>,
+    /// Whether `--credentials` or `--certificate` is given, which need no secret.
     pub has_credentials: bool,
     pub stores: Stores,
 }
@@ -117,16 +119,39 @@ impl Selection {
             || (objects == Objects::Whole && variable.is_some_and(|variable| self.is_excluded(&variable)))
     }
 
+    /// Whether a file gives the variable its value, which so is no secret.
+    pub(crate) fn is_literal(&self, Variable { name, source, .. }: &Variable) -> bool {
+        let sets_it = |assignment: &Assignment| match assignment {
+            Assignment::Literal {
+                variable,
+                source: place,
+                ..
+            } => variable == name && place == source,
+            Assignment::Reference(_) => false,
+        };
+        let mut layers = self.layers.iter();
+        layers
+            .any(|layer| matches!(layer, Layer::Assignments(assignments) if assignments.iter().any(sets_it)))
+    }
+
     /// Checks that no two options set the same variable.
     pub(crate) fn check_options(&self) -> Result<(), CliError> {
         let mut variable_names = BTreeSet::new();
-        let mut options = self.explicit.iter().chain(&self.files);
-        match options.find(|reference| !variable_names.insert(reference.variable.clone())) {
-            Some(Reference { variable, .. }) => Err(CliError::Usage(format!(
-                "more than one --env or --file sets {variable}"
-            ))),
+        let options = match self.generated.is_empty() {
+            true => "--env or --file",
+            false => "--env, --file, --template or --certificate",
+        };
+        match self.option_variables().find(|name| !variable_names.insert(*name)) {
+            Some(name) => Err(CliError::Usage(format!("more than one {options} sets {name}"))),
             None => Ok(()),
         }
+    }
+
+    fn option_variables(&self) -> impl Iterator<Item = &String> {
+        let references = self.explicit.iter().chain(&self.files);
+        references
+            .map(|reference| &reference.variable)
+            .chain(&self.generated)
     }
 
     /// The variables of the layers. `omissions` is what the read of `secrets` left out.
@@ -184,8 +209,7 @@ impl Selection {
             }
         }
         variables.retain(|Variable { name, .. }| {
-            let mut options = self.explicit.iter().chain(&self.files);
-            !self.is_excluded(name) && !options.any(|reference| reference.variable == *name)
+            !self.is_excluded(name) && !self.option_variables().any(|variable| variable == name)
         });
         names::check_collisions(&variables).map_err(invalid)?;
         Ok(variables)

@@ -26,8 +26,12 @@ pub(super) struct Values {
     pub variables: ValueMap,
     /// Each file's content, by the variable that holds its path.
     pub files: ValueMap,
-    /// The variables that keep their inherited values although a secret would set them.
-    pub shadowed: BTreeSet<String>,
+    /// The variables that keep their inherited values, each with the secret that would set it. Only templates get those.
+    pub shadowed: ValueMap,
+    /// The variables and files that are not secret as a whole: literals, certificates and rendered templates.
+    pub unmasked: BTreeSet<String>,
+    /// The variables that a template names.
+    pub templated: BTreeSet<String>,
 }
 
 impl Values {
@@ -47,8 +51,11 @@ impl Values {
             values.set(reference.resolve(secrets)?)?;
         }
         for variable in layered_variables {
+            if selection.is_literal(&variable) {
+                values.unmasked.insert(variable.name.clone());
+            }
             if environment.contains_key(OsStr::new(&variable.name)) {
-                values.shadowed.insert(variable.name);
+                values.shadowed.insert(variable.name, variable.value);
             } else {
                 values.set(variable)?;
             }
@@ -60,12 +67,27 @@ impl Values {
     pub(super) fn with_credentials(mut self, variables: CredentialVariables) -> Self {
         for (name, value) in variables {
             self.shadowed.remove(&name);
+            self.unmasked.remove(&name);
             match value {
                 Some(value) => self.variables.insert(name, value),
                 None => self.variables.remove(&name),
             };
         }
         self
+    }
+
+    /// Every secret value, with its variable.
+    pub(super) fn secrets(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        let values = self.variables.iter().chain(&self.shadowed).chain(&self.files);
+        let secrets = values.filter(|(name, _)| !self.unmasked.contains(*name));
+        secrets.map(|(name, value)| (name.as_str(), value.as_slice()))
+    }
+
+    /// Whether a program that was started with `old` misses a change, although its files are rewritten.
+    pub(super) fn has_stale_variables(&self, old: &Self) -> bool {
+        let mut names = self.variables.keys().chain(old.variables.keys());
+        names
+            .any(|name| self.variables.get(name) != old.variables.get(name) && !self.templated.contains(name))
     }
 
     /// The variables and files that were added, changed or removed.

@@ -1,9 +1,12 @@
-//! Polls for changes to the program's values, and keeps the token and the dynamic credentials valid.
+//! Polls for changes to the program's values, and keeps the token, the dynamic credentials and the certificate valid.
 //!
 //! No failure ends the watch: during an outage, or while the secrets are incomplete or break a rule, the program keeps the
 //! values that it has.
 
-use super::{credentials::Credentials, fetcher::Fetcher, launch::Program, values::Values};
+use super::{
+    credentials::Credentials, fetcher::Fetcher, generated_files::GeneratedFiles, launch::Program,
+    values::Values,
+};
 use crate::{
     CliError, omissions,
     output::{Format, print_stderr},
@@ -28,9 +31,12 @@ const SLEEP_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Watcher<'a, 'session> {
     fetcher: &'a mut Fetcher<'session>,
     credentials: Option<&'a mut Credentials>,
+    generated_files: GeneratedFiles,
     program: &'a Program,
     /// `None` without `--watch`.
     interval: Option<Duration>,
+    /// The end of a pause that new credentials or a new certificate interrupted. They must not postpone the next check.
+    pause_end: Option<Instant>,
     polls_since_listing: u32,
     /// The kind of failure that was last reported, until a check succeeds.
     failure: Option<&'static str>,
@@ -42,14 +48,17 @@ impl<'a, 'session> Watcher<'a, 'session> {
     pub(super) fn new(
         fetcher: &'a mut Fetcher<'session>,
         credentials: Option<&'a mut Credentials>,
+        generated_files: GeneratedFiles,
         program: &'a Program,
         interval: Option<Duration>,
     ) -> Self {
         Self {
             fetcher,
             credentials,
+            generated_files,
             program,
             interval,
+            pause_end: None,
             polls_since_listing: 0,
             failure: None,
             has_failed: false,
@@ -108,28 +117,29 @@ impl<'a, 'session> Watcher<'a, 'session> {
         }
     }
 
-    /// Waits, and keeps the token and the dynamic credentials valid. New credentials end the wait, and are returned with the
-    /// current secrets. After a failed check, a new token ends it too.
+    /// Waits, and keeps the token, the dynamic credentials and the certificate valid. New ones end the wait, and are returned
+    /// with the current secrets. After a failed check, a new token ends it too.
     async fn maintain_during(&mut self, pause: Duration, current: &Values) -> Option<Values> {
-        let (end, session) = (Instant::now() + pause, &mut self.fetcher.session);
+        let end = self.pause_end.take().unwrap_or_else(|| Instant::now() + pause);
         loop {
-            let has_new_token = session.maintain().await;
-            if let Some(credentials) = &mut self.credentials {
-                credentials.advance(session);
-                if !credentials.is_fetching()
-                    && let Ok(variables) = credentials.variables()
-                {
-                    let values = current.clone().with_credentials(variables);
-                    if values.variables != current.variables {
-                        return Some(values);
-                    }
+            let has_new_token = self.fetcher.session.maintain().await;
+            match self.renew(current).await {
+                Ok(None) => {}
+                Ok(values) => {
+                    self.pause_end = Some(end);
+                    return values;
                 }
+                Err(error) => self.report(&error),
             }
+            let session = &mut self.fetcher.session;
             let remaining = end.saturating_duration_since(Instant::now());
             if remaining.is_zero() || (has_new_token && self.has_failed) {
                 return None;
             }
-            let idle_time = remaining.min(session.idle_time()).min(SLEEP_MAX);
+            let mut idle_time = remaining.min(session.idle_time()).min(SLEEP_MAX);
+            if let Some(certificate) = &self.generated_files.certificate {
+                idle_time = idle_time.min(certificate.idle_time());
+            }
             let Some(credentials) = &mut self.credentials else {
                 sleep(idle_time).await;
                 continue;
@@ -138,6 +148,31 @@ impl<'a, 'session> Watcher<'a, 'session> {
             if let Ok(event) = timeout(idle_time, credentials.next_event()).await {
                 credentials.handle(event, session);
             }
+        }
+    }
+
+    /// Returns the current secrets with new credentials or a new certificate, if there are any.
+    async fn renew(&mut self, current: &Values) -> Result<Option<Values>, CliError> {
+        let session = &mut self.fetcher.session;
+        if let Some(certificate) = &mut self.generated_files.certificate {
+            certificate.maintain(session).await;
+        }
+        let has_new_certificate = self.generated_files.has_newer_certificate(current);
+        if let Some(credentials) = &mut self.credentials {
+            credentials.advance(session);
+            // Any restart revokes the replaced leases, so it must pass on their successors.
+            if (has_new_certificate || !credentials.is_fetching())
+                && let Ok(variables) = credentials.variables()
+            {
+                let values = current.clone().with_credentials(variables);
+                if values.variables != current.variables {
+                    return self.generated_files.add_to(values).map(Some);
+                }
+            }
+        }
+        match has_new_certificate {
+            true => self.generated_files.add_to(current.clone()).map(Some),
+            false => Ok(None),
         }
     }
 
@@ -170,10 +205,11 @@ impl<'a, 'session> Watcher<'a, 'session> {
             return Ok(None);
         }
         let values = self.fetcher.values(self.program)?;
-        Ok(Some(match &self.credentials {
+        let values = match &self.credentials {
             Some(credentials) => values.with_credentials(credentials.variables()?),
             None => values,
-        }))
+        };
+        self.generated_files.add_to(values).map(Some)
     }
 
     fn report(&mut self, error: &CliError) {

@@ -1,0 +1,84 @@
+//! The request and response of `sign/ROLE` for a key that is generated here, as `conclave run --certificate` repeats them.
+
+use crate::{
+    certificate::Certificate,
+    issue::{IssueResponse, LocalKeyType, Names},
+};
+use conclave_cli_io::CliError;
+use conclave_client::KeyedAnswer;
+use conclave_vault_client::Phrase;
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+/// What each certificate is requested with.
+pub struct LocalOrder {
+    names: Vec<String>,
+    key_type: Option<LocalKeyType>,
+    ttl_s: Option<u64>,
+}
+
+/// A response of `sign/ROLE`.
+pub struct SignedCertificate {
+    pub serial_number: String,
+    pub not_before_s: i64,
+    pub not_after_s: i64,
+    /// In RFC 3339.
+    pub not_after: String,
+    /// What a server presents, in PEM.
+    pub with_intermediates: String,
+    /// The issuer and the CAs above it, in PEM.
+    pub ca_chain: String,
+    pub warnings: Vec<String>,
+}
+
+impl LocalOrder {
+    pub fn new(
+        common_name: Option<&str>,
+        alt_names: &[String],
+        key_type: Option<LocalKeyType>,
+        ttl_s: Option<u64>,
+    ) -> Result<Self, CliError> {
+        let mut names = Vec::from_iter(common_name.map(str::to_owned));
+        names.extend(alt_names.iter().filter(|name| common_name != Some(name)).cloned());
+        let first_name = Names::parse(&names)?.common_name;
+        if let Some(name) = common_name.filter(|_| first_name.is_none()) {
+            return Err(CliError::Usage(format!(
+                "a common name is a DNS name or email address of at most 64 characters; give {name:?} as --alt-name"
+            )));
+        }
+        Ok(Self {
+            names,
+            key_type,
+            ttl_s,
+        })
+    }
+
+    /// A new private key in PEM, and the fields of the request.
+    pub fn generate(&self) -> Result<(Zeroizing<String>, Value), CliError> {
+        let (key, mut fields) = Names::parse(&self.names)?.with_new_key(self.key_type)?;
+        if let Some(ttl_s) = self.ttl_s {
+            fields["ttl"] = format!("{ttl_s}s").into();
+        }
+        Ok((key, fields))
+    }
+}
+
+impl SignedCertificate {
+    pub fn from_response(response: &KeyedAnswer) -> Result<Self, CliError> {
+        let data: IssueResponse = response.data()?;
+        let (certificate, with_intermediates) = data.chain()?;
+        let issuers = data.ca_chain.iter().flatten();
+        let ca_chain = issuers.map(|issuer| Certificate::from_pem(issuer).map(|issuer| issuer.pem));
+        let mut warnings = response.vault().warnings();
+        warnings.retain(|warning| !Phrase::CsrNamesWarning.is_in(warning));
+        Ok(Self {
+            serial_number: certificate.serial_number,
+            not_before_s: certificate.not_before_s,
+            not_after_s: certificate.not_after_s,
+            not_after: certificate.not_after,
+            with_intermediates,
+            ca_chain: ca_chain.collect::<Result<_, _>>()?,
+            warnings,
+        })
+    }
+}
