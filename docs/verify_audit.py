@@ -152,19 +152,26 @@ def date_of(corrections, time):
     return min([date] + [start - offset - 1 for start, offset, _, _ in corrections if start > time])
 
 
+def earliest_date_of(corrections, time):
+    """The earliest real time of an entry. One that is dated late can be from any time since the cluster's time became wrong."""
+    starts = [max(misdated - offset, 0) for start, offset, ahead, misdated in corrections if ahead > 0 and misdated <= time < start]
+    return min([date_of(corrections, time)] + starts)
+
+
 def find_gaps(head, logs, origin, entries):
-    """Describes what a bundle cannot show, however complete it is. `entries` are its proven leaf indexes and times."""
+    """Describes what a bundle cannot show, however complete it is. `entries` are its proven leaf indexes and logged times."""
+    corrections = listed(head["checkpoint"], "corrected")
     since, until, gaps = head.get("since_ms", 0), head.get("until_ms", float("inf")), []
     restores = [int(records) for log, records in logs.items() if log != origin]
     for position, records in enumerate(restores):
         # A checkpoint lists 16 restores at most, so the oldest of 16 stands for all earlier ones.
         has_earlier = position == 0 and len(restores) >= 16
-        is_after = not has_earlier and any(number < records and time >= until for number, time in entries)
-        is_before = any(number >= records and time < since for number, time in entries)
+        is_after = not has_earlier and any(number < records and earliest_date_of(corrections, time) >= until for number, time in entries)
+        is_before = any(number >= records and date_of(corrections, time) < since for number, time in entries)
         is_in_part = "leaves" not in head or head["leaves"]["start"] <= records < head["leaves"]["end"]
         if is_in_part and not is_after and not is_before:
             gaps.append(f"the cluster was restored or recovered with the log's first {records} records, so any that had followed them are lost")
-    for start, offset, ahead, misdated in listed(head["checkpoint"], "corrected"):
+    for start, offset, ahead, misdated in corrections:
         first, last = max(misdated - offset, 0), start - offset - min(ahead, 0)
         shifts = (0, max(ahead, 0)) if "until_ms" in head else (0,)
         if not (since <= first and last < until) and any(since <= last + shift and first + shift < until for shift in shifts):
@@ -247,7 +254,7 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         if "repeated_reads" in plain and is_selected and not is_neighbour and OUTCOMES[outcome] == "done":
             window_reads.append(plain.get("attempts", attempts))
         commitments.add(commitment)
-        proven.append((number, time))
+        proven.append((number, line["time_ms"]))
         seen.append((count if secret else number, time, place, leaf, before))
     about = f"{since} to {until}" + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
     if key_calls:

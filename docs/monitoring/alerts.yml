@@ -276,7 +276,10 @@ groups:
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavearchivestopped
 
       - alert: ConclaveAuditArchiveFailing
-        expr: sum by (job) (increase(conclave_audit_archive_failures_total[1h])) > 2
+        expr: |
+          sum by (job) (increase(conclave_audit_archive_failures_total[1h])) > 2
+          or
+          min by (job) (min_over_time(conclave_audit_pruning_paused[5m])) == 1
         labels:
           severity: warning
         annotations:

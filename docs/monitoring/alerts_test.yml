@@ -1482,6 +1482,30 @@ tests:
               summary: "Entries that the audit archive of conclave lacks: 25"
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditarchiveincomplete
 
+  - name: an external archiver has paused pruning, unless a node has an archive
+    interval: 1m
+    input_series:
+      - series: 'conclave_audit_pruning_paused{job="conclave",instance="a"}'
+        values: 0 1x6 0
+      - series: 'conclave_audit_pruning_paused{job="conclave-other",instance="voter"}'
+        values: 0x8
+      - series: 'conclave_audit_pruning_paused{job="conclave-other",instance="standby"}'
+        values: 1x8
+    alert_rule_test:
+      - alertname: ConclaveAuditArchiveFailing
+        eval_time: 2m
+      - alertname: ConclaveAuditArchiveFailing
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: Archiving the audit log of conclave fails
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditarchivefailing
+      - alertname: ConclaveAuditArchiveFailing
+        eval_time: 8m
+
   - name: a node cannot read the archive
     interval: 1m
     input_series:

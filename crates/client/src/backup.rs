@@ -8,7 +8,7 @@ use super::{
 use bytes::Bytes;
 use conclave_outbound as outbound;
 use conclave_proto::{
-    backups::{BackupStatus, LocateSecret, RecoverSecret, SecretLocated},
+    backups::{BackupHealth, BackupStatus, LocateSecret, RecoverSecret, SecretLocated},
     store::VersionWritten,
 };
 use reqwest::Response;
@@ -42,6 +42,11 @@ impl Client {
 
     /// Returns the last scheduled backup, and one node's schedule and failures. Requires `operate`.
     pub async fn backup_status(&self) -> Result<BackupStatus, ClientError> {
+        Ok(self.backup_health().await?.status)
+    }
+
+    /// Like [`Self::backup_status`], with what the node knows about an external archiver.
+    pub async fn backup_health(&self) -> Result<BackupHealth, ClientError> {
         let response = self.get_json("backup/status").await;
         response
             .map_err(explain_unknown_route)

@@ -149,3 +149,9 @@ def breaks_an_external_archiver(lab: Lab) -> None:
     with fault(cluster, "it no longer runs", Alert("ConclaveArchiveStopped", lasting_s=28 * 3600)) as reported:
         reported(cluster.write)
         cluster.cli("audit", "archive", directory)
+    limit_audit_log(cluster, "1GiB", "prune-archived")
+    paused = (Alert(FAILING.name, lasting_s=600), LINE, Doctor("backups", "pruning is paused"))
+    with fault(cluster, "its disk is not mounted, so it pauses pruning", *paused) as reported:
+        assert cluster.try_cli("audit", "archive", lab.mkdir("unmounted")).returncode != 0
+        reported()
+        cluster.cli("audit", "archive", directory)

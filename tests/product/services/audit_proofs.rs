@@ -3,7 +3,9 @@
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::AuditListRequest;
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, go::GoModule, prerequisites::has_python_verifier};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually, go::GoModule, prerequisites::has_python_verifier, requests::metric,
+};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -547,6 +549,43 @@ async fn a_hole_that_the_external_archiver_cannot_repair_pauses_pruning() {
 }
 
 #[tokio::test]
+async fn an_external_archiver_and_its_pause_are_reported_while_they_last() {
+    let builder = TestCluster::builder().nodes(1);
+    let mut cluster = builder.setting("audit.at_limit", "prune-archived").start().await;
+    let [directory, empty] = ["archive", "empty"].map(|name| cluster.path().join(name).display().to_string());
+    let assert_reports = async |cluster: &TestCluster, is_archived: bool, is_paused: bool| {
+        let [status, doctor] = [&["status"][..], &["doctor", "--production"]]
+            .map(|command| String::from_utf8_lossy(&cluster.run(command).stdout).into_owned());
+        assert_eq!(
+            doctor.contains("`conclave audit archive` last succeeded"),
+            is_archived,
+            "{doctor}"
+        );
+        assert_eq!(
+            doctor.contains("no node reports an audit archive"),
+            !is_archived,
+            "{doctor}"
+        );
+        for text in [status, doctor] {
+            assert_eq!(text.contains("pruning is paused"), is_paused, "{text}");
+        }
+        assert_eq!(
+            metric(cluster, 0, "conclave_audit_pruning_paused").await > 0.0,
+            is_paused
+        );
+    };
+    assert_reports(&cluster, false, false).await;
+    cluster.succeed(&["audit", "archive", &directory]);
+    assert_reports(&cluster, true, false).await;
+    assert!(!cluster.run(&["audit", "archive", &empty]).status.success());
+    assert_reports(&cluster, false, true).await;
+    cluster.succeed(&["audit", "archive", &directory]);
+    assert_reports(&cluster, true, false).await;
+    cluster.advance_clock_s(27 * 3_600).await;
+    assert_reports(&cluster, false, false).await;
+}
+
+#[tokio::test]
 async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
     let builder = TestCluster::builder().nodes(1);
     let cluster = builder.setting("audit.at_limit", "prune-archived").start().await;
@@ -573,7 +612,12 @@ async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
         is_reported.then_some(()).ok_or(text)
     })
     .await;
-    assert!(!cluster.run(&["get", "a"]).status.success());
+    let error = client.get("a", None).await.err().map(|error| error.to_string());
+    let error = error.expect("reads are rejected");
+    assert!(
+        error.contains("pruning is paused") && error.contains("`conclave audit archive`"),
+        "{error}"
+    );
 }
 
 /// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and

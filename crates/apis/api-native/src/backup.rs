@@ -6,7 +6,7 @@ use super::{
     errors::NativeError,
 };
 use conclave_api::ApiResponse;
-use conclave_proto::backups::BackupStatus;
+use conclave_proto::backups::{BackupHealth, BackupStatus};
 
 pub(super) async fn download(call: Call) -> Result<ApiResponse, NativeError> {
     let app = &call.app;
@@ -23,7 +23,7 @@ pub(super) async fn start(call: Call) -> Result<Json<BackupStatus>, NativeError>
 
 pub(super) async fn status(
     PartitionTolerantCall(call): PartitionTolerantCall,
-) -> Result<Json<BackupStatus>, NativeError> {
+) -> Result<Json<BackupHealth>, NativeError> {
     call.app.operator.look_at_status(&call.caller).await?;
-    Ok(Json(call.app.backups.status()))
+    Ok(Json(call.app.backups.health()))
 }

@@ -135,7 +135,10 @@ impl AppState {
     /// All metrics in Prometheus's text format. `None` if rendering panicked.
     pub async fn metrics(self: &Arc<Self>) -> Option<String> {
         let app = self.clone();
-        let render = move || app.exposition.render(&app.cluster, &app.sealer, &app.streams);
+        let render = move || {
+            conclave_service::metric_definitions::set_pruning_paused(app.backups.is_pruning_paused());
+            app.exposition.render(&app.cluster, &app.sealer, &app.streams)
+        };
         // Rendering queries the databases and the file system, which blocks.
         spawn_blocking(in_current_span(render)).await.ok()
     }

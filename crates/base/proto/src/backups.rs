@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The archive of a restored cluster is named with this prefix and its ID. Its nodes begin such an archive automatically.
 pub const RESTORED_ARCHIVE_PREFIX: &str = "restored-";
 
-/// The response of `GET backup/status`.
+/// The state of scheduled backups and of a node's audit archive.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupStatus {
@@ -32,6 +32,20 @@ pub struct BackupStatus {
     pub archive: Option<String>,
     /// Why this node's last attempt to archive the audit log failed, unless the archive has grown since.
     pub archive_failure: Option<StorageFailure>,
+}
+
+/// The response of `GET backup/status`. Nodes of 0.4 report only its [`BackupStatus`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupHealth {
+    #[serde(flatten)]
+    pub status: BackupStatus,
+    /// About when `conclave audit archive` last ran. `None` if that run failed or was over 26 hours ago, or this node has an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_archive_ms: Option<u64>,
+    /// Whether `prune-archived` waits for `conclave audit archive` to succeed. Disregard it if another node has an archive.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pruning_paused: bool,
 }
 
 /// A node's `[backup]` section.

@@ -123,6 +123,9 @@ impl Status {
                 if let Some(summary) = backups.summary() {
                     super::output::write_line(&summary)?;
                 }
+                if let Some(warning) = backups.pruning_pause() {
+                    super::output::write_line(warning)?;
+                }
                 let failures = backups.failures(&addresses).into_iter();
                 for (address, failure) in failures.chain(backups.other_histories(&addresses)) {
                     super::output::write_line(&format!("{address}: {failure}"))?;

@@ -12,6 +12,7 @@ use conclave_cluster::{
     audit::lost_ranges,
     model::{Action, AuditRecord, OutcomeKind},
     state::{AuditFilter, RestorePoint},
+    time::{Clocks, SystemClocks},
 };
 use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
@@ -70,6 +71,11 @@ pub(crate) fn of_selector(log: &LogSnapshot, selector: &Selector) -> io::Result<
     let [since_ms, until_ms] =
         [selector.since_ms, selector.until_ms].map(|time_ms| calendar.date_bound_ms(time_ms));
     gaps.retain(|gap| gap.overlaps(since_ms, until_ms));
+    // A period that starts in the future does not end now: it is a search for wrong dates.
+    let now_ms = calendar
+        .now_ms(log.view.time_ms())
+        .max(SystemClocks::default().wall_ms());
+    let until_ms = until_ms.or((since_ms > Some(now_ms)).then_some(u64::MAX));
     gaps.extend(misdated_gaps(calendar, since_ms, until_ms));
     Ok(gaps)
 }
@@ -241,11 +247,10 @@ fn restore_gap(log: &LogSnapshot, restore: &RestorePoint, has_earlier: bool) -> 
         since_ms = log
             .view
             .audit_record(key)?
-            .map(|record| calendar.ordered_date_ms(record.time_ms));
+            .map(|record| calendar.earliest_date_ms(record.time_ms));
     }
-    let until_ms = calendar
-        .ordered_date_ms(log.view.restored_ms(restore)?)
-        .max(since_ms.unwrap_or(0));
+    let restored_ms = log.view.restored_ms(restore)?;
+    let until_ms = calendar.ordered_date_ms(restored_ms).max(since_ms.unwrap_or(0));
     let mut note = None;
     if let Some(key) = tree.record_of(restore.records)? {
         let filter = AuditFilter {
@@ -269,8 +274,10 @@ fn restore_gap(log: &LogSnapshot, restore: &RestorePoint, has_earlier: bool) -> 
         |since_ms| format!("between {} and then", format_time_ms(since_ms)),
     );
     let time = format_time_ms(until_ms);
+    let is_misdated = calendar.earliest_date_ms(restored_ms) < calendar.ordered_date_ms(restored_ms);
+    let at = if is_misdated { "no later than" } else { "at" };
     let text =
-        format!("the cluster was {event} at {time}, so entries that were logged {lost_period} may be lost");
+        format!("the cluster was {event} {at} {time}, so entries that were logged {lost_period} may be lost");
     Ok(AuditGap::new(kind, text).during(since_ms, Some(until_ms)))
 }
 

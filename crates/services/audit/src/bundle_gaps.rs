@@ -46,7 +46,9 @@ impl BundleGaps {
         let time_ms = self.calendar.ordered_date_ms(state_ms);
         for restore in &mut self.restores {
             if leaf < restore.records {
-                restore.since_ms = restore.since_ms.max(Some(time_ms));
+                restore.since_ms = restore
+                    .since_ms
+                    .max(Some(self.calendar.earliest_date_ms(state_ms)));
             } else {
                 restore.until_ms = Some(restore.until_ms.map_or(time_ms, |until_ms| until_ms.min(time_ms)));
             }

@@ -26,7 +26,7 @@ use conclave_config::Config;
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule, record_success};
 use conclave_object_storage::{AwsError, Storage};
 use conclave_proto::backups::{
-    BackupSchedule, BackupStatus, OtherHistory, RunningBackup, StorageFailure, VerifiedBackup,
+    BackupHealth, BackupSchedule, BackupStatus, OtherHistory, RunningBackup, StorageFailure, VerifiedBackup,
 };
 use conclave_seal::Sealer;
 use conclave_service::{
@@ -178,6 +178,22 @@ impl ScheduledBackups {
     /// This node's archiver, if it has an `audit.archive`.
     pub fn archiver(&self) -> Option<Arc<Archiver>> {
         self.archiver.clone()
+    }
+
+    /// [`Self::status`], and what this node knows about an external archiver.
+    pub fn health(&self) -> BackupHealth {
+        let mut health = BackupHealth::default();
+        (health.status, health.pruning_paused) = (self.status(), self.is_pruning_paused());
+        if self.archiver.is_none() {
+            let view = self.records.cluster.view();
+            health.external_archive_ms = Archiver::recent_external_run_ms(&view).unwrap_or_default();
+        }
+        health
+    }
+
+    /// See [`BackupHealth::pruning_paused`]. Read errors are ignored, because the node detects and reports corruption itself.
+    pub fn is_pruning_paused(&self) -> bool {
+        self.archiver.is_none() && Archiver::is_pruning_gated(&self.records.cluster.view()).unwrap_or(false)
     }
 
     /// The schedule, the last success and this node's failures, from its applied state.

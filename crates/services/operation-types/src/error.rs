@@ -87,7 +87,10 @@ pub enum OperationError {
     #[error("the secret is being changed concurrently; try again")]
     Changing,
     /// Secret reads are rejected while the audit log is at its limit.
-    #[error("the audit log is full; `conclave audit limit` raises its limit")]
+    #[error(
+        "the audit log is full; `conclave audit limit` raises its limit. With prune-archived, pruning is paused until \
+         archiving succeeds: repair the archive, or run `conclave audit archive`"
+    )]
     AuditFull,
     /// This node is sealed.
     #[error("the node is sealed: {reason}; ask an unsealed node")]

@@ -38,6 +38,7 @@ const AUDIT_ARCHIVED_RECORDS: &str = "conclave_audit_archived_records";
 const AUDIT_ARCHIVE_MISSING_RECORDS: &str = "conclave_audit_archive_missing_records";
 const AUDIT_ARCHIVE_CHECK_FAILED: &str = "conclave_audit_archive_check_failed";
 const AUDIT_ARCHIVE_FAILURES: &str = "conclave_audit_archive_failures_total";
+const AUDIT_PRUNING_PAUSED: &str = "conclave_audit_pruning_paused";
 const AUDIT_STAYING_BYTES: &str = "conclave_audit_staying_bytes";
 const AUDIT_FULL_IN_SECONDS: &str = "conclave_audit_full_in_seconds";
 const AUDIT_KEPT_SECONDS: &str = "conclave_audit_kept_seconds";
@@ -219,6 +220,11 @@ fn describe_audit_log() {
         AUDIT_ARCHIVE_CHECK_FAILED,
         Unit::Count,
         "1 if this node could not read the audit archive at its last check"
+    );
+    describe_gauge!(
+        AUDIT_PRUNING_PAUSED,
+        Unit::Count,
+        "1 if this node has no audit archive, and pruning waits for an archiver to succeed"
     );
     describe_gauge!(
         AUDIT_ARCHIVED_RECORDS,
@@ -410,6 +416,10 @@ pub fn set_audit_gauges(capacity: &conclave_audit::AuditCapacity) {
     gauge!(AUDIT_FULL_IN_SECONDS).set(full_in_seconds.unwrap_or(f64::INFINITY));
     let retention_seconds = capacity.kept_ms.map(|ms| ms as f64 / 1000.0);
     gauge!(AUDIT_KEPT_SECONDS).set(retention_seconds.unwrap_or(f64::INFINITY));
+}
+
+pub fn set_pruning_paused(is_paused: bool) {
+    gauge!(AUDIT_PRUNING_PAUSED).set(f64::from(u8::from(is_paused)));
 }
 
 pub fn set_node_gauges(status: &conclave_cluster::node::ClusterStatus) {

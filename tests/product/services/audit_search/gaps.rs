@@ -9,8 +9,9 @@ use conclave_testkit::{
     TIMEOUT, TestCluster, eventually, prerequisites::has_python_verifier, repository, vault::Vault,
 };
 use conclave_types::time::saturating_timestamp;
+use jiff::Timestamp;
 use serde_json::{Value, json};
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Duration};
 
 /// The number of denials that get an entry each, and the number of names in an aggregated entry.
 const INDIVIDUAL_DENIALS: usize = 10;
@@ -156,6 +157,14 @@ async fn after_a_correction_entries_are_dated_right_and_misdated_ones_are_found_
             "{result:?}"
         );
     }
+    for (since_ms, has_gap) in [
+        (after_ms, false),
+        (after_ms + DAY_MS / 2, true),
+        (after_ms + 2 * DAY_MS, false),
+    ] {
+        let result = search(&cluster, json!({"actions": ["put"], "since_ms": since_ms})).await;
+        assert_eq!(result.has_gap(GapKind::Misdated), has_gap, "{result:?}");
+    }
     for (since_ms, has_gap) in [(real_ms + 5, true), (after_ms, false)] {
         let since = saturating_timestamp(since_ms).to_string();
         Verdicts::of(&cluster, &["--since", &since]).assert_gap("time was wrong", has_gap);
@@ -165,6 +174,34 @@ async fn after_a_correction_entries_are_dated_right_and_misdated_ones_are_found_
     }
     export_like_release_0_4(&cluster, after_ms).await;
     Verdicts::of_last_bundle(&cluster, String::new()).assert_gap("time was wrong", false);
+}
+
+#[tokio::test]
+async fn a_restore_while_the_time_is_ahead_is_a_gap_of_the_real_period_that_it_lost() {
+    let (mut cluster, _) = start().await;
+    cluster.client().put("before", b"x").await.expect("a put");
+    cluster.advance_clock_s(86_400).await;
+    cluster.set_clock_back_s(86_400).await;
+    cluster.client().put("misdated", b"x").await.expect("a put");
+    let backup = back_up(&cluster);
+    let since = Timestamp::now().to_string();
+    cluster.client().put("lost", b"x").await.expect("a put");
+    let until = (Timestamp::now() + Duration::from_millis(1)).to_string();
+    restore(&mut cluster, &backup).await;
+    cluster.succeed(&["cluster", "correct-time", "--yes"]);
+
+    let period = ["--since", &since, "--until", &until];
+    for command in [&["audit", "list"][..], &["history"]] {
+        let text = printed(&cluster, &[command, &period].concat());
+        assert!(text.contains("cluster was restored"), "{text}");
+    }
+    Verdicts::of(&cluster, &period).assert_gap("restored", true);
+    let later_ms = Timestamp::now().as_millisecond() + 60_000;
+    assert!(
+        !search(&cluster, json!({"since_ms": later_ms}))
+            .await
+            .has_gap(GapKind::Restore)
+    );
 }
 
 /// That release knows no corrections, and requires one entry whose raw time is before the start.

@@ -2,7 +2,10 @@
 
 use super::format_size;
 use conclave_client::{Client, ClientError};
-use conclave_proto::{backups::BackupStatus, messages::Status};
+use conclave_proto::{
+    backups::{BackupHealth, BackupStatus},
+    messages::Status,
+};
 use conclave_types::time::format_time_ms;
 use futures::future::join_all;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Each node's status, in the order of the client's addresses. It is empty for a node that does not respond or is too old.
-pub(crate) struct BackupStatuses(Vec<BackupStatus>);
+pub(crate) struct BackupStatuses(Vec<BackupHealth>);
 
 impl BackupStatuses {
     /// Asks the nodes that returned their status.
@@ -22,26 +25,31 @@ impl BackupStatuses {
                 let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
                 match response {
                     Ok(node_status) => {
-                        let mut status = node.backup_status().await.unwrap_or_default();
+                        let mut health = node.backup_health().await.unwrap_or_default();
                         // Older nodes do not set it.
-                        status.last_success_unknown |= node_status.sealed && status.schedule.is_some();
-                        status
+                        health.status.last_success_unknown |=
+                            node_status.sealed && health.status.schedule.is_some();
+                        health
                     }
-                    Err(_) => BackupStatus::default(),
+                    Err(_) => BackupHealth::default(),
                 }
             });
         Self(join_all(requests).await)
     }
 
     /// One node's status, unless there is nothing to report.
-    pub(crate) fn of_node(&self, position: usize) -> Option<&BackupStatus> {
+    pub(crate) fn of_node(&self, position: usize) -> Option<&BackupHealth> {
         self.0
             .get(position)
-            .filter(|status| **status != BackupStatus::default())
+            .filter(|health| **health != BackupHealth::default())
+    }
+
+    fn statuses(&self) -> impl Iterator<Item = &BackupStatus> {
+        self.0.iter().map(|health| &health.status)
     }
 
     pub(crate) fn is_overdue(&self) -> bool {
-        self.0.iter().any(|status| status.overdue)
+        self.statuses().any(|status| status.overdue)
     }
 
     /// Whether no node can tell if there is a backup.
@@ -49,13 +57,13 @@ impl BackupStatuses {
         let is_known = |status: &BackupStatus| {
             status.last_success.is_some() || (status.schedule.is_some() && !status.last_success_unknown)
         };
-        !self.0.iter().any(is_known)
+        !self.statuses().any(is_known)
     }
 
     /// A sentence about the last backup. `None` if no node has a schedule.
     pub(crate) fn summary(&self) -> Option<String> {
-        let schedule = self.0.iter().find_map(|status| status.schedule.as_ref())?;
-        let successes = self.0.iter().filter_map(|status| status.last_success.as_ref());
+        let schedule = self.statuses().find_map(|status| status.schedule.as_ref())?;
+        let successes = self.statuses().filter_map(|status| status.last_success.as_ref());
         let mut text = match successes.max_by_key(|backup| backup.entry) {
             None if self.is_unknown() => format!(
                 "the last verified backup is unknown while the nodes are sealed; `conclave backup list` shows the files in {}",
@@ -72,7 +80,7 @@ impl BackupStatuses {
         if self.is_overdue() {
             text = format!("backups are overdue; {text}");
         }
-        if let Some(running_backup) = self.0.iter().find_map(|status| status.running.as_ref()) {
+        if let Some(running_backup) = self.statuses().find_map(|status| status.running.as_ref()) {
             text += &format!(
                 "; one is running, with {} written",
                 format_size(running_backup.written_bytes)
@@ -81,10 +89,19 @@ impl BackupStatuses {
         Some(text)
     }
 
+    /// The warning that an external archiver has paused pruning. A node with its own archive would resume it.
+    pub(crate) fn pruning_pause(&self) -> Option<&'static str> {
+        let is_paused = self.0.iter().any(|health| health.pruning_paused)
+            && self.statuses().all(|status| status.archive.is_none());
+        is_paused.then_some(
+            "pruning is paused until `conclave audit archive` succeeds, so secret reads fail when the audit log is full",
+        )
+    }
+
     /// Each failure, with the address of the node that reports it.
     pub(crate) fn failures<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
         let mut failures = Vec::new();
-        for (address, status) in addresses.iter().zip(&self.0) {
+        for (address, status) in addresses.iter().zip(self.statuses()) {
             for (operation, failure) in [
                 ("the backup", &status.last_failure),
                 ("deleting old backups", &status.retention_failure),
@@ -104,7 +121,7 @@ impl BackupStatuses {
 
     /// Each warning about backups of another history, with the address of the node that reports it.
     pub(crate) fn other_histories<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
-        let statuses = addresses.iter().zip(&self.0);
+        let statuses = addresses.iter().zip(self.statuses());
         let warnings = statuses.filter_map(|(address, status)| {
             let other = status.other_history.as_ref()?;
             let newest = other.locations.first().map_or("", String::as_str);

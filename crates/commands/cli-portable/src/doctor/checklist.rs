@@ -15,7 +15,7 @@ use conclave_proto::{
     messages::ClusterMembers,
     seal_slots::{MemberSlots, SealSlots, SlotState},
 };
-use conclave_types::plural::counted;
+use conclave_types::{plural::counted, time::format_time_ms};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 
@@ -372,10 +372,7 @@ async fn audit_archive(
 ) -> Evaluation {
     let statuses = || facts.nodes.iter().map(|node| &node.backups);
     let Some(address) = statuses().find_map(|status| status.archive.as_ref()) else {
-        return missing(
-            "no node reports an audit archive",
-            "Set audit.archive on every voter. Otherwise entries that reach the log's size limit are lost.",
-        );
+        return external_archive(facts);
     };
     if let Some(failure) = statuses().find_map(|status| status.archive_failure.as_ref()) {
         let message = format!("archiving to {address} fails: {}", failure.message);
@@ -419,6 +416,22 @@ async fn audit_archive(
         }
     }
     conclude(shortfalls, &format!("audit.archive is {address}; {summary}"))
+}
+
+/// The nodes cannot read such an archive, so they only know what the archiver reported.
+fn external_archive(facts: &ClusterFacts) -> Evaluation {
+    let runs = facts.nodes.iter().map(|node| node.external_archive_ms);
+    match runs.max().flatten() {
+        Some(run_ms) => Ok(format!(
+            "`conclave audit archive` last succeeded at {}; the nodes cannot check its archive",
+            format_time_ms(run_ms)
+        )),
+        None => missing(
+            "no node reports an audit archive, or a successful last run of `conclave audit archive` within 26 hours",
+            "Set audit.archive on every voter, or run that command regularly. Otherwise entries that reach the log's size limit are \
+             lost.",
+        ),
+    }
 }
 
 fn root_tokens(responses: &[NodeResponse<'_>]) -> Evaluation {

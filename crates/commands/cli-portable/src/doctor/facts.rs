@@ -16,6 +16,7 @@ pub(super) struct NodeFacts {
     pub client: Client,
     pub status: Status,
     pub backups: BackupStatus,
+    pub external_archive_ms: Option<u64>,
 }
 
 impl ClusterFacts {
@@ -29,10 +30,12 @@ impl ClusterFacts {
             .into_iter()
             .enumerate()
             .filter_map(|(position, response)| {
+                let health = backups.of_node(position).cloned().unwrap_or_default();
                 Some(NodeFacts {
                     client: client.at(position),
                     status: response.ok()?,
-                    backups: backups.of_node(position).cloned().unwrap_or_default(),
+                    backups: health.status,
+                    external_archive_ms: health.external_archive_ms,
                 })
             });
         Self {

@@ -181,6 +181,10 @@ fn check_backups(backups: &BackupStatuses, addresses: &[String], report: &mut Re
         Some(summary) => report.add(Finding::ok(Check::Backups, summary)),
         None => report.add(Finding::skip(Check::Backups, "no node has a [backup] section")),
     }
+    if let Some(warning) = backups.pruning_pause() {
+        let advice = "Run `conclave audit archive` on the archive, and correct what it reports.";
+        report.add(Finding::warn(Check::Backups, warning, advice));
+    }
     for (address, failure) in backups.failures(addresses) {
         let advice = storage_advice(&failure);
         report.add(Finding::warn(Check::Backups, failure, advice).at(address));

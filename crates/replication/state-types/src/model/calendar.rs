@@ -88,6 +88,18 @@ impl Calendar {
             .fold(self.date_ms(state_ms), u64::min)
     }
 
+    /// The earliest real time of an event, for the start of a gap. One that is dated late can have happened at any time since the
+    /// cluster's time became wrong.
+    pub fn earliest_date_ms(&self, state_ms: u64) -> u64 {
+        let is_dated_late = |correction: &&TimeCorrection| {
+            correction.ahead_ms > 0 && (correction.misdated_from_ms..correction.from_ms).contains(&state_ms)
+        };
+        let corrections = self.0.iter().filter(is_dated_late);
+        corrections
+            .map(|correction| correction.misdated_from_ms.saturating_sub(correction.offset_ms))
+            .fold(self.ordered_date_ms(state_ms), u64::min)
+    }
+
     /// The first state time whose [ordered date](Self::ordered_date_ms) is `date_ms`.
     pub fn state_ms(&self, date_ms: u64) -> u64 {
         let correction = self

@@ -4,6 +4,7 @@
 //! takes over after a delay. Concurrent runs are harmless.
 
 mod check;
+mod external;
 mod pruning;
 
 use crate::{metric_definitions, operations::OperationError};

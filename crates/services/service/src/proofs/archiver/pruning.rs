@@ -19,8 +19,8 @@ use tokio::time::Instant;
 pub(super) struct PruningTimer {
     /// The first live entry, and since when it has been due.
     due: Option<(u64, Instant)>,
-    /// Set after a failure.
-    retry: Option<(Instant, Backoff)>,
+    /// The time of the last failure, and the pause after it.
+    retry: Option<(Instant, Duration, Backoff)>,
     /// The age limit for which all was last permitted, and when.
     pruned_by_age: Option<(u64, Instant)>,
 }
@@ -41,46 +41,33 @@ const PORTION_ENTRIES_MAX: u64 = 100_000;
 const AGE_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The longest pause while secret reads are rejected until the gate opens.
+const OVERDUE_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 impl PruningTimer {
     fn pause(&mut self) {
-        let first_retry = || (Instant::now(), Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX));
-        let (time, backoff) = self.retry.get_or_insert_with(first_retry);
-        *time = Instant::now() + backoff.pause();
+        let mut backoff = match self.retry.take() {
+            Some((_, _, backoff)) => backoff,
+            None => Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX),
+        };
+        self.retry = Some((Instant::now(), backoff.pause(), backoff));
+    }
+
+    fn is_paused(&self, now: Instant, is_overdue: bool) -> bool {
+        let pause_max = if is_overdue {
+            OVERDUE_PAUSE_MAX
+        } else {
+            RETRY_PAUSE_MAX
+        };
+        let retry = self.retry.as_ref();
+        retry.is_some_and(|(time, pause, _)| now < *time + pause_max.min(*pause))
     }
 }
 
 impl Archiver {
-    /// Closes the gate for an external archiver that has found a hole.
-    pub async fn close_pruning_gate(cluster: &Cluster) -> Result<(), OperationError> {
-        cluster.read_barrier(Instant::now() + TIMEOUT).await?;
-        if cluster.state_machine_version() < CLUSTER_SETTINGS {
-            let reason = "pruning can be paused only after all nodes have been upgraded";
-            return Err(OperationError::Invalid(reason.to_owned()));
-        }
-        let gate = PruningGate::of(&cluster.view())?;
-        match gate {
-            // Setting it again would let the log grow further.
-            Some(gate) if !gate.is_open => Ok(()),
-            _ => set_gate(cluster, Some(0)).await,
-        }
-    }
-
-    /// Removes the gate of a cluster whose nodes do not write the archive, because none would open it.
-    pub async fn remove_pruning_gate(cluster: &Cluster) -> Result<(), OperationError> {
-        let gate = PruningGate::of(&cluster.view())?;
-        match gate {
-            Some(_) => set_gate(cluster, None).await,
-            None => Ok(()),
-        }
-    }
-
     pub(super) async fn permit_pruning(self: &Arc<Self>, run: &Run<Self>, timer: &mut PruningTimer) {
         if self.cluster.state_machine_version() < CLUSTER_SETTINGS
-            || timer
-                .retry
-                .as_ref()
-                .is_some_and(|(time, _)| Instant::now() < *time)
+            || timer.is_paused(Instant::now(), is_gate_overdue(&self.cluster.view()))
         {
             return;
         }
@@ -144,6 +131,12 @@ impl Archiver {
     }
 }
 
+/// Whether the log has outgrown the closed gate. The next attempt to open it reports a read error.
+fn is_gate_overdue(view: &StateView) -> bool {
+    let (log_bytes, limit_bytes) = (view.meta().audit.bytes, view.meta().retention.limit_bytes);
+    matches!(PruningGate::of(view), Ok(Some(gate)) if gate.is_overdue(log_bytes, limit_bytes))
+}
+
 /// The first leaf that is not pruned.
 pub(super) fn first_live(view: &StateView) -> io::Result<u64> {
     Ok(view
@@ -201,7 +194,7 @@ fn due_portion(view: &StateView, keep_ms: Option<u64>) -> io::Result<Option<Port
     }
 }
 
-async fn set_gate(cluster: &Cluster, before: Option<u64>) -> Result<(), OperationError> {
+pub(super) async fn set_gate(cluster: &Cluster, before: Option<u64>) -> Result<(), OperationError> {
     let step = Step {
         preconditions: Vec::new(),
         operation: Operation::GatePruning { before },
@@ -210,4 +203,21 @@ async fn set_gate(cluster: &Cluster, before: Option<u64>) -> Result<(), Operatio
     let index = propose(cluster, step).await?;
     cluster.wait_applied(index, Instant::now() + TIMEOUT).await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_pause_is_cut_short_while_reads_are_rejected() {
+        let (mut timer, start) = (PruningTimer::default(), Instant::now());
+        assert!(!timer.is_paused(start, false));
+        for _ in 0..10 {
+            timer.pause();
+        }
+        assert!(timer.is_paused(start + RETRY_PAUSE_MIN, true));
+        assert!(timer.is_paused(start + RETRY_PAUSE_MAX / 2, false));
+        assert!(!timer.is_paused(Instant::now() + OVERDUE_PAUSE_MAX, true));
+    }
 }
