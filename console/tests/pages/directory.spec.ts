@@ -187,3 +187,11 @@ test("edits outlast a search and the session, and leaving asks first", async ({ 
   await visit(page, "/secrets/secret/kept/");
   await expect(button(page, "Edit a")).toBeVisible();
 });
+
+test("a new row with the name of a listed secret is marked before the review", async ({ page, cluster }) => {
+  await fill(cluster, "taken/", { old: "1" });
+  await logIn(page, cluster, "ada", "/secrets/secret/taken/");
+  await expect(button(page, "Edit old")).toBeVisible();
+  await add(page, "old", "2");
+  await expect(page.getByText("A secret with this name already exists.")).toBeVisible();
+});

@@ -52,7 +52,7 @@ export function DirectoryEditor({ draft, empty }: { draft: DirectoryDraft; empty
     onEdit: (id) => setDialog({ kind: "edit", id }),
     onAction,
   };
-  const problems = nameProblems(changes, directory.name);
+  const problems = nameProblems(changes, directory.name, draft.listedNames);
   const viewed = dialog?.kind === "view" && draft.values.get(dialog.name);
   const edited = dialog?.kind === "edit" && draft.edits.filter(isValueEdit).find(({ id }) => id === dialog.id);
   function dismiss() {
@@ -157,6 +157,7 @@ function Rows({ context, problems, empty, isBusy, onTask, onDownload }: RowsProp
   const allowedHere = permissions.get(directory.name) ?? NOTHING;
   const allowedAnywhere = new Set([...permissions.values()].flatMap((allowed) => [...allowed]));
   const listed = rows.flatMap((row) => (row.kind === "secret" ? row.secret : []));
+  draft.listedNames = new Set(listed.flatMap(({ name, active }) => (active === null ? [] : name)));
   const topRows = rows.filter((row) => row.depth === 0 && targetOf(row));
   const selected = [...selection.values()];
   const isInSelectedDirectory = (name: string) =>

@@ -59,6 +59,8 @@ export class DirectoryDraft {
   readonly revealed = new Set<string>();
   /** By the key of a row. */
   readonly selection = new Map<string, Target>();
+  /** The names of the listed secrets that have an active version. */
+  listedNames: ReadonlySet<string> = new Set();
   /** What the last action on several secrets left out. */
   omissions: readonly Omission[] = [];
   #lastId: number;

@@ -68,7 +68,11 @@ export function isChange(edit: Edit, directory: string): boolean {
 }
 
 /** Why the names of these edits cannot be saved, by ID. */
-export function nameProblems(edits: readonly Edit[], directory: string): Map<number, string> {
+export function nameProblems(
+  edits: readonly Edit[],
+  directory: string,
+  listedNames: ReadonlySet<string>,
+): Map<number, string> {
   const taken = new Set(edits.flatMap((edit) => (edit.kind === "add" ? [] : edit.name)));
   const problems = new Map<number, string>();
   for (const edit of edits) {
@@ -76,6 +80,8 @@ export function nameProblems(edits: readonly Edit[], directory: string): Map<num
     if (name === undefined) continue;
     const problem = name === directory ? "This secret needs a name." : nameProblem(name);
     if (problem || taken.has(name)) problems.set(edit.id, problem ?? "Another change has this name.");
+    // A failed save has its own explanation.
+    else if (listedNames.has(name) && !edit.failure) problems.set(edit.id, "A secret with this name already exists.");
     taken.add(name);
   }
   return problems;
