@@ -19,6 +19,7 @@ mod metrics_renderer;
 pub mod middleware;
 mod mount_states;
 pub mod nested;
+pub mod past;
 pub mod query;
 pub mod rejected_credential;
 pub mod retry;

@@ -1,6 +1,6 @@
 //! What the `access` report and the policy views need from Vault's API, on which the native API must not depend.
 
-use super::AppState;
+use super::{AppState, past::PastReader};
 use conclave_catalog::registry::Records;
 use conclave_proto::{
     policy_check::{PolicyTextError, PolicyValidation},
@@ -52,6 +52,18 @@ pub trait PolicyAccess: Send + Sync {
         targets: &[AccessTarget],
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError>;
+
+    /// Like [`Self::visit_holders`] for KV secrets at the reader's time, without tokens. The targets have their mounts of that time.
+    fn visit_past_holders(
+        &self,
+        _reader: &PastReader<'_>,
+        _targets: &[AccessTarget],
+        _visit: &mut AccessVisitor<'_>,
+    ) -> Result<(), OperationError> {
+        Err(OperationError::Invalid(
+            "this server cannot evaluate past policies".to_owned(),
+        ))
+    }
 
     /// The names of the policies among a namespace's records, and of the built-in ones.
     fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String>;
@@ -117,6 +129,22 @@ pub fn access_rows(
             let separator = if row.condition.is_empty() { "" } else { "; " };
             row.condition = format!("operations: {}{separator}{}", key_uses.join(", "), row.condition);
         }
+        row
+    });
+    rows.collect()
+}
+
+/// One row for each secret, which says why the access of `principal_name` cannot be known.
+pub fn unknown_rows<'t>(
+    targets: impl Iterator<Item = &'t AccessTarget>,
+    principal_name: &str,
+    reason: &str,
+) -> Vec<AccessRow> {
+    let rows = targets.map(|target| {
+        let mut row = AccessRow::default();
+        (row.kind, row.who, row.description) =
+            (HolderKind::Unknown, principal_name.to_owned(), reason.to_owned());
+        (row.path, row.permissions) = (target.path.clone(), SecretPermission::ALL.to_vec());
         row
     });
     rows.collect()

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `identity` | entities, aliases and groups |
 //! | `policies` | policies and ACLs |
+//! | `past` | those of a past time, for the `access` report |
 //! | `records` | changes stored records atomically |
 //!
 //! May depend on `conclave-vault-policy`, `conclave-api` and the crates below them, never on another API.
@@ -12,5 +13,6 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod identity;
+pub mod past;
 pub mod policies;
 pub mod records;

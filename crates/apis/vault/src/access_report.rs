@@ -3,6 +3,8 @@
 //! Each policy, role, group and entity is evaluated as a token that has its policies, by the code that
 //! authorizes requests. Only the secret's namespace and its ancestors can have such a token.
 
+mod past;
+
 use crate::{
     backend::{Backends, KeyAccess, KeyRequest},
     identity::{
@@ -14,6 +16,7 @@ use crate::{
 };
 use conclave_api::{
     AppState,
+    past::PastReader,
     secret_access::{AccessTarget, AccessVisitor, AllowedAccess, PolicyAccess, access_rows, with_condition},
 };
 use conclave_catalog::registry::Records;
@@ -29,7 +32,9 @@ use conclave_service::{
     operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
+use conclave_vault_permissions::identity::{entity::EntityKey, group::Groups};
 use conclave_vault_policy::{Acl, Operation, Parameters, Request};
+use past::PastHolders;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -70,9 +75,7 @@ impl PolicyAccess for Backends {
         let (runtime, root) = (Handle::current(), Namespace::root());
         let descendants = runtime.block_on(app.mounts.namespaces(&root, app.deadline()))?;
         for namespace in [root].into_iter().chain(descendants) {
-            let root_acl = Acl::root(&namespace.path);
-            let is_within = |request: &&AccessRequest<'_>| request.is_allowed_by(&root_acl);
-            let requests: Vec<_> = requests.iter().filter(is_within).collect();
+            let requests = requests_within(&namespace, &requests);
             if !requests.is_empty() {
                 let evaluator = Evaluator {
                     app,
@@ -80,11 +83,21 @@ impl PolicyAccess for Backends {
                     namespace: &namespace,
                     requests: &requests,
                     people: runtime.block_on(People::of(app, &namespace))?,
+                    past: None,
                 };
                 evaluator.visit_all(*self, visit)?;
             }
         }
         Ok(())
+    }
+
+    fn visit_past_holders(
+        &self,
+        reader: &PastReader<'_>,
+        targets: &[AccessTarget],
+        visit: &mut AccessVisitor<'_>,
+    ) -> Result<(), OperationError> {
+        past::visit_holders(*self, reader, targets, visit)
     }
 
     fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String> {
@@ -140,6 +153,49 @@ impl AccessRequest<'_> {
         });
         let names: Vec<&str> = deciding_policies.map(|(name, _)| name.as_str()).collect();
         format!("policy {}: path {pattern}", names.join(", "))
+    }
+}
+
+/// The requests that a token of this namespace can be allowed.
+fn requests_within<'a>(
+    namespace: &Namespace,
+    requests: &'a [AccessRequest<'a>],
+) -> Vec<&'a AccessRequest<'a>> {
+    let root_acl = Acl::root(&namespace.path);
+    requests
+        .iter()
+        .filter(|request| request.is_allowed_by(&root_acl))
+        .collect()
+}
+
+/// Lists a mount's current users or roles. It blocks.
+fn visit_role_pages(
+    app: &AppState,
+    backends: Backends,
+    located_mount: &LocatedMount,
+    visit: &mut dyn FnMut(Vec<RolePolicies>) -> Result<(), OperationError>,
+) -> Result<(), OperationError> {
+    let Some(list) = backends
+        .for_engine(located_mount.mount.engine)
+        .auth
+        .and_then(|method| method.roles)
+    else {
+        return Ok(());
+    };
+    let mut after: Option<String> = None;
+    loop {
+        let listing = RoleListing {
+            app,
+            home: &located_mount.namespace.home,
+            accessor: &located_mount.mount.accessor,
+            after: after.as_deref(),
+        };
+        let page = Handle::current().block_on(list(listing))?;
+        after = page.picked.last().map(|role| role.name.clone());
+        visit(page.picked)?;
+        if !page.has_more {
+            return Ok(());
+        }
     }
 }
 
@@ -260,15 +316,34 @@ struct Evaluator<'a> {
     namespace: &'a Namespace,
     requests: &'a [&'a AccessRequest<'a>],
     people: People<'a>,
+    /// Replaces the current holders. It has no tokens.
+    past: Option<&'a PastHolders>,
 }
 
 impl Evaluator<'_> {
     fn visit_all(&self, backends: Backends, visit: &mut AccessVisitor<'_>) -> Result<(), OperationError> {
         let (app, namespace) = (self.app, self.namespace);
-        let records = app.operations.registry().records(&namespace.home, app.deadline());
-        let records = self.runtime.block_on(records)?;
+        let (policy_names, groups, mounts) = match self.past {
+            Some(PastHolders {
+                permissions, mounts, ..
+            }) => (
+                permissions.policy_names()?,
+                permissions.groups.clone(),
+                mounts.clone(),
+            ),
+            None => {
+                let records = app.operations.registry().records(&namespace.home, app.deadline());
+                let records = self.runtime.block_on(records)?;
+                let mounts = self.runtime.block_on(app.mounts.all(namespace, app.deadline()))?;
+                (
+                    separate::policy_names(app, namespace, &records)?,
+                    Groups::load(&records)?,
+                    mounts,
+                )
+            }
+        };
         let mut policies = SinglePolicies::default();
-        for (name, is_templated) in separate::policy_names(app, namespace, &records)? {
+        for (name, is_templated) in policy_names {
             let accesses = self.allowed_with(vec![name.clone()], None)?;
             if !accesses.is_empty() {
                 policies.access_by_policy.insert(name.clone(), accesses.clone());
@@ -282,7 +357,7 @@ impl Evaluator<'_> {
             policies.templated_names.extend(is_templated.then_some(name));
         }
         let mut mount_policies = BTreeMap::new();
-        for located_mount in self.runtime.block_on(app.mounts.all(namespace, app.deadline()))? {
+        for located_mount in mounts {
             let names = self.visit_roles(backends, &located_mount, &policies, visit)?;
             let mount_path = namespace.path_of(&located_mount.path);
             mount_policies.insert(
@@ -290,7 +365,7 @@ impl Evaluator<'_> {
                 TemplatedPolicies { mount_path, names },
             );
         }
-        for (name, policies) in holders::group_policies(&records)? {
+        for (name, policies) in holders::group_policies(&groups) {
             let accesses = self.allowed_with(policies, None)?;
             visit(access_rows(
                 HolderKind::Group,
@@ -300,7 +375,10 @@ impl Evaluator<'_> {
             ))?;
         }
         self.visit_entities(&mount_policies, visit)?;
-        self.visit_tokens(visit)
+        match self.past {
+            Some(_) => Ok(()),
+            None => self.visit_tokens(visit),
+        }
     }
 
     /// Visits a mount's users or roles. Returns the templated policies that a role can give, because
@@ -312,7 +390,7 @@ impl Evaluator<'_> {
         policies: &SinglePolicies,
         visit: &mut AccessVisitor<'_>,
     ) -> Result<BTreeSet<String>, OperationError> {
-        let (app, home, engine) = (self.app, &self.namespace.home, located_mount.mount.engine);
+        let engine = located_mount.mount.engine;
         let mut templated_names = BTreeSet::new();
         if engine == Engine::Unsupported && located_mount.path.starts_with("auth/") {
             // Its roles could have any policy.
@@ -327,28 +405,22 @@ impl Evaluator<'_> {
                 ))?;
             }
         }
-        let Some(list) = backends.for_engine(engine).auth.and_then(|method| method.roles) else {
-            return Ok(templated_names);
-        };
         let (accessor, description) = (
             &located_mount.mount.accessor,
             self.namespace.path_of(&located_mount.path),
         );
-        let mut after: Option<String> = None;
-        loop {
-            let listing = RoleListing {
-                app,
-                home,
-                accessor,
-                after: after.as_deref(),
-            };
-            let page = self.runtime.block_on(list(listing))?;
-            after = page.picked.last().map(|role| role.name.clone());
-            for role in page.picked {
+        let mut visit_page = |roles: &[RolePolicies]| {
+            for role in roles {
                 // A user is its own alias, so its entity is known.
                 let (kind, entity) = if engine == Engine::Userpass {
-                    let entity = holders::entity_of_alias(app, home, accessor, &role.name);
-                    ("user", self.runtime.block_on(entity)?)
+                    let entity = self.people.entity(EntityKey::Alias {
+                        mount_accessor: accessor,
+                        name: &role.name,
+                    });
+                    (
+                        "user",
+                        self.runtime.block_on(entity)?.map(|entity| entity.id.clone()),
+                    )
                 } else {
                     let can_give = |name: &&String| {
                         role.policies.contains(name)
@@ -360,7 +432,7 @@ impl Evaluator<'_> {
                     templated_names.extend(policies.templated_names.iter().filter(can_give).cloned());
                     ("role", None)
                 };
-                let accesses = self.allowed_for_role(&role, entity, policies)?;
+                let accesses = self.allowed_for_role(role, entity, policies)?;
                 let principal = match &role.mapping {
                     Some(mapping) => mapping.principal.clone(),
                     None => format!("{kind}:{}", role.name),
@@ -368,10 +440,13 @@ impl Evaluator<'_> {
                 let rows = access_rows(HolderKind::Role, &principal, &description, accesses);
                 visit(self.with_owner(rows, self.people.owner_of_role(accessor, &role.name))?)?;
             }
-            if !page.has_more {
-                return Ok(templated_names);
-            }
+            Ok::<_, OperationError>(())
+        };
+        match self.past {
+            Some(past) => visit_page(past.roles.get(accessor).map_or(&[], Vec::as_slice))?,
+            None => visit_role_pages(self.app, backends, located_mount, &mut |roles| visit_page(&roles))?,
         }
+        Ok(templated_names)
     }
 
     /// What a role's tokens may do. One policy can deny what another allows, so each that a request can select also
@@ -413,24 +488,29 @@ impl Evaluator<'_> {
         mount_policies: &BTreeMap<String, TemplatedPolicies>,
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError> {
+        let mut visit_entity = |entity: &EntitySummary| {
+            let (principal, accesses) = (
+                format!("entity:{}", entity.id),
+                self.allowed_for_entity(entity, mount_policies)?,
+            );
+            let rows = access_rows(HolderKind::Entity, &principal, "", accesses);
+            let mut rows = self.with_owner(rows, self.people.owner_of_entity(&entity.id, None))?;
+            for row in &mut rows {
+                let person = row.owner.as_ref().filter(|owner| owner.kind == "person");
+                let name = person.map_or(&entity.name, |person| &person.name);
+                row.description = self.describe(&describe_entity(name, entity, mount_policies));
+            }
+            visit(rows)
+        };
+        if let Some(past) = self.past {
+            let mut entities = past.permissions.entities.values();
+            return entities.try_for_each(|entity| visit_entity(&holders::summarize(entity)));
+        }
         let mut after: Option<String> = None;
         loop {
             let page = holders::entity_page(self.app, &self.namespace.home, after.as_deref());
             let page = self.runtime.block_on(page)?;
-            for entity in &page.picked {
-                let (principal, accesses) = (
-                    format!("entity:{}", entity.id),
-                    self.allowed_for_entity(entity, mount_policies)?,
-                );
-                let rows = access_rows(HolderKind::Entity, &principal, "", accesses);
-                let mut rows = self.with_owner(rows, self.people.owner_of_entity(&entity.id, None))?;
-                for row in &mut rows {
-                    let person = row.owner.as_ref().filter(|owner| owner.kind == "person");
-                    let name = person.map_or(&entity.name, |person| &person.name);
-                    row.description = self.describe(&describe_entity(name, entity, mount_policies));
-                }
-                visit(rows)?;
-            }
+            page.picked.iter().try_for_each(&mut visit_entity)?;
             if !page.has_more {
                 return Ok(());
             }
@@ -528,6 +608,8 @@ impl Evaluator<'_> {
         let (app, namespace) = (self.app, self.namespace);
         let acl = if token.is_root() {
             Arc::new(Acl::root(&namespace.path))
+        } else if let Some(past) = self.past {
+            Arc::new(past.permissions.acl(token)?)
         } else {
             let granularity = PreconditionGranularity::Namespaces;
             self.runtime
@@ -542,11 +624,18 @@ impl Evaluator<'_> {
         if requests.is_empty() {
             return Ok(Vec::new());
         }
-        let policies = self
-            .runtime
-            .block_on(separate::separate_acls(app, namespace, token))?;
+        let policies = match self.past {
+            Some(past) => past.permissions.separate_acls(token)?,
+            None => self
+                .runtime
+                .block_on(separate::separate_acls(app, namespace, token))?,
+        };
+        let names = policies.iter().map(|(name, _)| name.as_str());
+        let unknown_conditions = self
+            .past
+            .map(|past| past.permissions.unknown_conditions(token, names));
         let accesses = requests.into_iter().map(|request| {
-            let mut conditions = Vec::new();
+            let mut conditions = unknown_conditions.clone().unwrap_or_default();
             if !request.is_allowed_without_parameters(&acl) {
                 conditions.push("with the parameters or response wrapping that the rule requires".to_owned());
             }

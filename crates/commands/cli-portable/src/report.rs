@@ -15,7 +15,7 @@ use crate::{
     units::{parse_duration, to_ms},
 };
 use clap::{Args, Subcommand};
-use conclave_cli_io::period::Period;
+use conclave_cli_io::period::{Period, parse_time, to_unix_ms};
 use conclave_client::{Client, ClientError};
 use conclave_proto::audit_search::AuditSearchRequest;
 use conclave_proto::reports::{
@@ -84,11 +84,15 @@ struct Consumers {
     shared: SharedArgs,
 }
 
-/// List who can read, write or delete a secret now, with the deciding grant or policy rule
+/// List who can read, write or delete a secret, with the deciding grant or policy rule
 #[derive(Args, Debug)]
 struct Access {
     /// NAME in the default or selected mounts, MOUNT//NAME, or Vault's full path; * matches anything
     secret: String,
+    /// Who could at this time, such as 2026-01-31, 09:00 or "2 days ago", from history. Tokens, API keys, devices and
+    /// grants files are then unknown
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    at: Option<jiff::Timestamp>,
     #[command(flatten)]
     shared: SharedArgs,
 }
@@ -145,6 +149,7 @@ impl Report {
             }
             ReportCommand::Access(command) => {
                 selection.secret = Some(command.secret);
+                selection.until_ms = command.at.map(to_unix_ms);
                 command.shared.print::<AccessRow>(request, format).await
             }
             ReportCommand::Stale(command) => {
@@ -173,7 +178,7 @@ impl SharedArgs {
         let mut writer = RowWriter::new(row_format, Row::COLUMNS);
         let client = self.connection.client()?;
         let mut progress = Some(Progress::start(format, Row::REPORT.to_owned()));
-        let mut report = client.report::<Row>(&request).await?;
+        let mut report = client.report::<Row>(&request).await.map_err(explain_old_node)?;
         let shares_terminal = io::stdout().is_terminal();
         let mut summary = ReportSummary::default();
         while let Some(line) = report.next().await.map_err(explain_not_found)? {
@@ -256,6 +261,16 @@ fn print_summary(format: Format, request: &ReportRequest, summary: &ReportSummar
     match &summary.coverage {
         Some(coverage) => print_coverage(format, &request.selection, coverage),
         None => print_default_mount_note(format, &request.selection),
+    }
+}
+
+/// Release 0.4 rejects every time in the access report.
+fn explain_old_node(error: ClientError) -> ClientError {
+    match error.to_string().contains("describes the current permissions") {
+        true => ClientError::Unavailable(
+            "--at needs history, which begins when every node runs 0.5 or later".to_owned(),
+        ),
+        false => error,
     }
 }
 

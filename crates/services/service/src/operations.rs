@@ -25,6 +25,6 @@ pub mod sweep {
 /// The history of secrets and configuration.
 pub mod history {
     pub use conclave_operations::operations::history::{
-        ChangedObject, DecryptedEvent, HistoryCursor, HistorySelection,
+        ChangedObject, DecryptedEvent, HistoryCursor, HistoryReader, HistorySelection,
     };
 }

@@ -1,13 +1,14 @@
 //! The reports: `examples` tests `exposure`, `consumers` and the CLI case by case, and `random_history` compares
 //! all four with a naive scan. `rotation` tests when a value counts as replaced, `credentials` which credentials are
 //! followed, and `holders` the roles, people and replicas in `access` and `consumers`. `counted_reads` tests mounts
-//! that count repeated reads.
+//! that count repeated reads, and `past_access` the `access` report for a past time.
 
 mod counted_reads;
 mod credentials;
 mod examples;
 mod history;
 mod holders;
+mod past_access;
 mod random_history;
 mod rejected;
 mod rotation;

@@ -1,12 +1,13 @@
-//! The `access` report: who can read, write or delete a secret now, or use or export a key. It evaluates the current permissions, and
-//! does not read the audit log.
+//! The `access` report: who can read, write or delete a secret now, or use or export a key. It evaluates the current permissions or, with
+//! `until_ms`, those of that time. It does not read the audit log.
 
 mod grants;
+mod past;
 
 use crate::{ExternalEffects, call::Call, errors::NativeError};
 use conclave_api::{
     ApiResponse, AppState,
-    secret_access::{AccessTarget, AllowedAccess, access_rows},
+    secret_access::{AccessTarget, AccessVisitor, AllowedAccess, access_rows},
 };
 use conclave_audit::redact_tokens;
 use conclave_audit_search::Selector;
@@ -20,24 +21,38 @@ use conclave_service::{keys::key_of_secret, mounts::is_key_store, operations::Op
 use conclave_types::{
     calendar,
     name::{FullName, SecretName, StorePath},
+    time::format_time_ms,
 };
 
 /// The most secrets of one report. Every credential is evaluated for each.
 const SECRETS_MAX: usize = 100;
 /// The number of secrets that are read together to match a pattern.
 const SECRETS_PER_PAGE: usize = 1024;
+/// A caller's clock can be this far ahead, so such a time means now.
+const CLOCK_SKEW_MS: u64 = 5_000;
 
 pub(crate) async fn run(effects: Option<ExternalEffects>, call: Call) -> Result<ApiResponse, NativeError> {
-    let (request, permit) = super::begin(&call, "access").await?;
+    let (mut request, permit) = super::begin(&call, "access").await?;
+    let past_ms = request.selection.until_ms.take().map(calendar::to_state_ms);
     check_filters(&request.selection)?;
     let app = call.app.clone();
     let barrier = app.cluster.read_barrier(app.deadline()).await;
     let time_ms = barrier.map_err(OperationError::from)?.now_ms();
+    if past_ms.is_some_and(|past_ms| past_ms > time_ms + CLOCK_SKEW_MS) {
+        let now = format_time_ms(calendar::to_date_ms(time_ms));
+        return Err(
+            ReportError::invalid(format!("that time is in the future: the cluster's time is {now}")).into(),
+        );
+    }
     let selector = app
         .audit_search
         .resolve(&request.selection, app.deadline())
         .await?;
-    let job = move |output: &mut ReportOutput| report(&app, effects, &selector, time_ms, output);
+    let caller = call.caller.clone();
+    let job = move |output: &mut ReportOutput| match past_ms {
+        Some(past_ms) => past::report(&app, &caller, &selector, past_ms.min(time_ms + 1), output),
+        None => report(&app, effects, &selector, time_ms, output),
+    };
     Ok(super::respond(permit, Box::new(job)))
 }
 
@@ -50,7 +65,7 @@ fn check_filters(selection: &AuditSelection) -> Result<(), ReportError> {
     others.all_mounts = false;
     if others != AuditSelection::default() {
         return Err(ReportError::invalid(
-            "the access report describes the current permissions, so its only filters are namespace, mount and secret",
+            "the access report describes the permissions at one time, so its only filters are namespace, mount, secret and until_ms",
         ));
     }
     Ok(())
@@ -75,32 +90,11 @@ fn report(
         summary.notices.push("No existing secret matches.".to_owned());
         return Ok(summary);
     }
-    let (mut principal_count, mut output_error) = (0, None);
-    let mut visit = |rows: Vec<AccessRow>| {
-        principal_count += 1;
-        let write_result = rows.into_iter().try_for_each(|mut row| {
-            // A disabled default mount can share its path with a later mount.
-            let start = targets.partition_point(|target| target.path < row.path);
-            let mut matches = targets[start..]
-                .iter()
-                .take_while(|target| target.path == row.path);
-            let target = matches.next().filter(|_| matches.next().is_none());
-            row.printed_name = target.map(|target| selector.mounts().printed_name_of(&target.name));
-            row.path = redact_tokens(&row.path).into_owned();
-            output.row(&row)
-        });
-        write_result
-            .and_then(|()| output.progress(principal_count, 0))
-            .map_err(|error| {
-                // A visitor can return only an `OperationError`. The real error replaces it below.
-                output_error = Some(error);
-                OperationError::Overloaded
-            })
-    };
-    let visited = grants::visit_holders(app, &targets, &mut visit)
-        .and_then(|()| app.policy_access.visit_holders(app, &targets, &mut visit))
-        .and_then(|()| visit(unknown_rows(app, &targets)));
-    visited.map_err(|error| output_error.unwrap_or_else(|| error.into()))?;
+    write_rows(selector, &targets, output, &mut |visit| {
+        grants::visit_holders(app, &targets, visit)?;
+        app.policy_access.visit_holders(app, &targets, visit)?;
+        visit(unknown_rows(app, &targets))
+    })?;
     summary.notices.extend([
         format!(
             "Grants and settings are those of node {}. Other nodes may differ: compare their digests in `conclave status`.",
@@ -128,6 +122,39 @@ fn report(
         );
     }
     Ok(summary)
+}
+
+/// Writes the rows that `visit_holders` finds. `targets` are sorted by path.
+fn write_rows(
+    selector: &Selector,
+    targets: &[AccessTarget],
+    output: &mut ReportOutput,
+    visit_holders: &mut dyn FnMut(&mut AccessVisitor<'_>) -> Result<(), OperationError>,
+) -> Result<(), ReportError> {
+    let (mut principal_count, mut output_error) = (0, None);
+    let mut visit = |rows: Vec<AccessRow>| {
+        principal_count += 1;
+        let write_result = rows.into_iter().try_for_each(|mut row| {
+            // A disabled default mount can share its path with a later mount.
+            let start = targets.partition_point(|target| target.path < row.path);
+            let mut matches = targets[start..]
+                .iter()
+                .take_while(|target| target.path == row.path);
+            let target = matches.next().filter(|_| matches.next().is_none());
+            row.printed_name = target.map(|target| selector.mounts().printed_name_of(&target.name));
+            row.path = redact_tokens(&row.path).into_owned();
+            output.row(&row)
+        });
+        write_result
+            .and_then(|()| output.progress(principal_count, 0))
+            .map_err(|error| {
+                // A visitor can return only an `OperationError`. The real error replaces it below.
+                output_error = Some(error);
+                OperationError::Overloaded
+            })
+    };
+    let visited = visit_holders(&mut visit);
+    visited.map_err(|error| output_error.unwrap_or_else(|| error.into()))
 }
 
 /// The selected secrets. One that is named exactly need not exist.

@@ -7,7 +7,7 @@ use super::{
 };
 use conclave_catalog::registry::{CorruptRecordError, Draft, HistoryView, Record, Records};
 use conclave_service::{
-    mounts::{Mount, random_uuid},
+    mounts::{LocatedMount, Mount, random_uuid},
     operations::OperationError,
 };
 use conclave_types::{audit_details, calendar, name::NamespacePath, plaintext};
@@ -218,16 +218,27 @@ impl Groups {
                 .all::<Mount>()
                 .filter(|(path, _)| path.starts_with("auth/"))
             {
-                let (path, mount) = (path.to_owned(), mount?);
-                let max_age = GroupMaxAge::read(&mount.config);
-                index
-                    .auth_mounts
-                    .insert(mount.accessor.clone(), AuthMount { path, max_age });
+                index.add_auth_mount(path, &*mount?);
             }
             let groups = records.all::<Group>().map(|(_, group)| group);
             let groups = groups.collect::<Result<Vec<_>, CorruptRecordError>>()?;
             Ok(index.with_groups(groups))
         })
+    }
+
+    /// An index without groups, for [`Self::with_groups`].
+    pub(crate) fn of_mounts(mounts: &[Arc<LocatedMount>]) -> Self {
+        let mut index = Self::default();
+        for located_mount in mounts.iter().filter(|mount| mount.path.starts_with("auth/")) {
+            index.add_auth_mount(&located_mount.path, &located_mount.mount);
+        }
+        index
+    }
+
+    fn add_auth_mount(&mut self, path: &str, mount: &Mount) {
+        let (path, max_age) = (path.to_owned(), GroupMaxAge::read(&mount.config));
+        self.auth_mounts
+            .insert(mount.accessor.clone(), AuthMount { path, max_age });
     }
 
     /// An index of other groups, with the same auth mounts.

@@ -41,20 +41,22 @@ pub async fn entity_page(
     home: &NamespacePath,
     after: Option<&str>,
 ) -> Result<Page<EntitySummary>, OperationError> {
-    let summarize = |entity: Arc<Entity>| {
-        let aliases = entity.aliases.iter().map(|alias| AliasSummary {
-            mount_accessor: alias.mount_accessor.clone(),
-            name: audit_alias(&alias.mount_accessor, &alias.name).to_owned(),
-        });
-        Some(EntitySummary {
-            id: entity.id.clone(),
-            name: entity.name.clone(),
-            verified_name: entity.verified_name().to_owned(),
-            policies: entity.policies.clone(),
-            aliases: aliases.collect(),
-        })
-    };
+    let summarize = |entity: Arc<Entity>| Some(summarize(&entity));
     entity::page(app, home, after, PAGE_SIZE, summarize, app.deadline()).await
+}
+
+pub fn summarize(entity: &Entity) -> EntitySummary {
+    let aliases = entity.aliases.iter().map(|alias| AliasSummary {
+        mount_accessor: alias.mount_accessor.clone(),
+        name: audit_alias(&alias.mount_accessor, &alias.name).to_owned(),
+    });
+    EntitySummary {
+        id: entity.id.clone(),
+        name: entity.name.clone(),
+        verified_name: entity.verified_name().to_owned(),
+        policies: entity.policies.clone(),
+        aliases: aliases.collect(),
+    }
 }
 
 /// The ID of the entity that has this alias.
@@ -81,8 +83,7 @@ pub fn groups(records: &Records) -> Result<Vec<GroupSummary>, OperationError> {
 }
 
 /// The name of each group, and the policies that it gives its members, including those of its ancestors.
-pub fn group_policies(records: &Records) -> Result<Vec<(String, Vec<String>)>, OperationError> {
-    let groups = Groups::load(records)?;
+pub fn group_policies(groups: &Groups) -> Vec<(String, Vec<String>)> {
     let mut entries = Vec::new();
     for group in groups.all() {
         let mut policies = group.policies.clone();
@@ -93,5 +94,5 @@ pub fn group_policies(records: &Records) -> Result<Vec<(String, Vec<String>)>, O
         policies.dedup();
         entries.push((group.name.clone(), policies));
     }
-    Ok(entries)
+    entries
 }

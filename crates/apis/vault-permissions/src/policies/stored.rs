@@ -150,7 +150,7 @@ pub fn find(records: &Records, name: &str, now_ms: u64) -> Result<Option<Arc<Sto
 }
 
 /// The policy in effect for a name: the stored one until it expires, and otherwise the built-in one.
-pub(super) fn effective(
+pub(crate) fn effective(
     stored_policy: Option<Arc<StoredPolicy>>,
     name: &str,
     now_ms: u64,

@@ -14,10 +14,15 @@ use conclave_proto::{
     reports::AccessOwner,
     tasks::people::{Application, LoginMetadata, Person, PersonLogin},
 };
-use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
+use conclave_service::{
+    leases::Token,
+    mounts::{LocatedMount, Namespace},
+    operations::OperationError,
+};
+use conclave_vault_permissions::past::PastPermissions;
 use conclave_vault_policy::Operation;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 const ENTITIES_PER_READ: usize = 1_024;
 
@@ -27,20 +32,32 @@ pub struct People<'a> {
     namespace: &'a Namespace,
     /// The path and type of each mount, by accessor.
     mounts: BTreeMap<String, (String, &'static str)>,
+    /// Replaces the applied state.
+    past: Option<&'a PastPermissions>,
 }
 
 impl<'a> People<'a> {
     pub async fn of(app: &'a AppState, namespace: &'a Namespace) -> Result<Self, OperationError> {
-        let mut mounts = BTreeMap::new();
-        for located_mount in app.mounts.all(namespace, app.deadline()).await? {
+        let mounts = app.mounts.all(namespace, app.deadline()).await?;
+        Ok(Self::new(app, namespace, &mounts, None))
+    }
+
+    pub(crate) fn new(
+        app: &'a AppState,
+        namespace: &'a Namespace,
+        mounts: &[Arc<LocatedMount>],
+        past: Option<&'a PastPermissions>,
+    ) -> Self {
+        let mounts = mounts.iter().map(|located_mount| {
             let (path, mount) = (located_mount.path.clone(), &located_mount.mount);
-            mounts.insert(mount.accessor.clone(), (path, mount.engine.name()));
-        }
-        Ok(Self {
+            (mount.accessor.clone(), (path, mount.engine.name()))
+        });
+        Self {
             app,
             namespace,
-            mounts,
-        })
+            mounts: mounts.collect(),
+            past,
+        }
     }
 
     /// The owner of a user or role. A token role has none, and the roles of an OIDC method are for many people.
@@ -124,8 +141,14 @@ impl<'a> People<'a> {
     }
 
     async fn find(&self, key: EntityKey<'_>) -> Result<Option<Person>, OperationError> {
-        let entity = entity::find(self.app, &self.namespace.home, key, self.app.deadline()).await?;
-        Ok(entity.map(|entity| self.describe(&entity)))
+        Ok(self.entity(key).await?.map(|entity| self.describe(&entity)))
+    }
+
+    pub(crate) async fn entity(&self, key: EntityKey<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
+        match self.past {
+            Some(past) => Ok(past.entity(key).cloned()),
+            None => entity::find(self.app, &self.namespace.home, key, self.app.deadline()).await,
+        }
     }
 
     pub fn describe(&self, entity: &Entity) -> Person {

@@ -12,6 +12,7 @@
 //! | `recheck`, `renewal_secret` | ask an external service again when a token is renewed |
 //! | `provider` | bounds the calls to that service |
 //! | `role_listing` | lists users and roles with their policies |
+//! | `past_roles` | rolls that list back to a past time |
 //! | `user_search` | lists the users who have no entity |
 //! | `lockout` | user lockout after failed logins |
 //! | `method_roles` | role endpoints that several methods share |
@@ -23,6 +24,7 @@ pub mod method_roles;
 pub mod names;
 pub mod networks;
 mod parameters;
+pub(crate) mod past_roles;
 pub mod provider;
 pub(crate) mod recheck;
 pub mod records;

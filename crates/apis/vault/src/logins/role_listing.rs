@@ -41,6 +41,8 @@ pub(crate) struct MappedHolder {
     pub(crate) principal: String,
     /// The path within the mount at which it is read.
     pub(crate) path: String,
+    own_policies: Vec<String>,
+    pub(super) mount_parameters: TokenParameters,
 }
 
 /// Tells whether a request can get a token with only the named policy.
@@ -68,20 +70,50 @@ impl RolePolicies {
         }
     }
 
+    /// A user or role without a name yet, at which callers from `networks` can log in.
+    pub(super) fn of_login(parameters: &TokenParameters, networks: &[IpNet]) -> Self {
+        // A role with a forbidden policy issues no tokens.
+        let mut role = Self::new(policies(parameters).unwrap_or_default(), parameters);
+        if !networks.is_empty() {
+            role.conditions
+                .push(format!("after a login from {}", list_networks(networks)));
+        }
+        role
+    }
+
     /// The holder `kind:name`, which is read at `path` within the mount. Its tokens get the mount's policies and these.
-    fn mapped(
+    pub(super) fn mapped(
         (kind, name): (&str, &str),
         path: String,
         mapped: &[String],
         parameters: &TokenParameters,
     ) -> Self {
-        let mut parameters = parameters.clone();
-        parameters.policies.extend_from_slice(mapped);
-        let principal = format!("{kind}:{name}");
+        Self::of_mapping(MappedHolder {
+            principal: format!("{kind}:{name}"),
+            path,
+            own_policies: mapped.to_vec(),
+            mount_parameters: parameters.clone(),
+        })
+    }
+
+    fn of_mapping(mapping: MappedHolder) -> Self {
+        let mut parameters = mapping.mount_parameters.clone();
+        parameters.policies.extend_from_slice(&mapping.own_policies);
         Self {
-            name: principal.clone(),
-            mapping: Some(MappedHolder { principal, path }),
-            ..Self::new(policies(&parameters).unwrap_or_default(), &parameters)
+            name: mapping.principal.clone(),
+            mapping: Some(mapping),
+            ..Self::of_login(&parameters, &[])
+        }
+    }
+
+    /// The same mapping under another configuration of its mount.
+    pub(super) fn with_mount_parameters(self, parameters: &TokenParameters) -> Self {
+        match self.mapping {
+            Some(mapping) => Self::of_mapping(MappedHolder {
+                mount_parameters: parameters.clone(),
+                ..mapping
+            }),
+            None => self,
         }
     }
 }
@@ -111,14 +143,7 @@ impl<'a> RoleListing<'a> {
         networks: fn(&R) -> &[IpNet],
     ) -> RolesFuture<'a> {
         self.with_policies(move |record: Arc<R>| {
-            let (parameters, networks) = (parameters(&record), networks(&record));
-            // A role with a forbidden policy issues no tokens.
-            let mut role = RolePolicies::new(policies(parameters).unwrap_or_default(), parameters);
-            if !networks.is_empty() {
-                role.conditions
-                    .push(format!("after a login from {}", list_networks(networks)));
-            }
-            role
+            RolePolicies::of_login(parameters(&record), networks(&record))
         })
     }
 

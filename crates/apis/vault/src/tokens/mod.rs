@@ -27,7 +27,7 @@ mod policies;
 pub(super) mod renew;
 pub(super) mod revoke;
 mod role;
-mod role_access;
+pub(crate) mod role_access;
 mod roles;
 mod search;
 mod target_token;

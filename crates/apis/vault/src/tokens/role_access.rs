@@ -1,7 +1,7 @@
 //! Describes the tokens of a token role for the `access` report, by the code that resolves a create request's policies.
 
 use super::{policies::RequestedPolicies, role::TokenRole};
-use crate::logins::RolePolicies;
+use crate::{errors::VaultError, fields::Fields, logins::RolePolicies};
 use std::sync::Arc;
 
 pub(super) fn describe(role: Arc<TokenRole>) -> RolePolicies {
@@ -11,6 +11,13 @@ pub(super) fn describe(role: Arc<TokenRole>) -> RolePolicies {
         .retain(|name| !role.disallowed.contains(name));
     description.can_select = Some(Box::new(move |name: &str| can_select(&role, name)));
     description
+}
+
+/// Describes the role that a write of these fields creates.
+pub(crate) fn describe_fields(fields: &Fields) -> Result<RolePolicies, VaultError> {
+    let mut role = TokenRole::default();
+    role.update(fields)?;
+    Ok(describe(Arc::new(role)))
 }
 
 /// Whether a creator who has neither the policy nor `sudo` can give it to a token.
