@@ -19,6 +19,7 @@ folder=$(mktemp -d)
 patience_s=60
 source tests/support/steps.sh
 source tests/support/upgrade-access.sh
+source tests/support/upgrade-history.sh
 
 main() {
   step "start three nodes of $("$released" version | head -n 1)"
@@ -35,6 +36,7 @@ main() {
   "$released" audit key >"$folder/keys"
   "$released" audit checkpoint >"$folder/checkpoint"
   from_0_4 set_up_access_with_the_release
+  from_0_4 change_before_history
   put_without_end &
   load=$!
 
@@ -45,6 +47,7 @@ main() {
   check_mixed_versions
   from_0_4 check_refusals_before_version_15
   from_0_4 check_cas_before_version_15
+  from_0_4 check_history_before_version_15
   stop_node node-1
   if [ -z "$had_segments" ]; then
     if timeout "$patience_s" "$released" server --config "$folder/cluster/node-1/node.toml" >"$folder/refused" 2>&1; then
@@ -73,6 +76,7 @@ main() {
   step "continue the audit log in segment files"
   eventually all_have_the_newest_version
   from_0_4 repair_the_released_access
+  from_0_4 check_history_after_version_15
   # A segment is closed at 1/16 of the limit. These entries fill several, and nothing is pruned.
   "$program" audit limit --bytes 8388608 --yes
   vault --output /dev/null "https://${nodes%%,*}/v1/secret/data/audited#[1-4000]"

@@ -70,6 +70,16 @@ async fn released_data_directories_open_and_accept_writes() {
     ];
     run(&cluster, &verify).await;
 
+    // History does not pretend to know the time before the upgrade.
+    let access = text(
+        &run(
+            &cluster,
+            &["report", "access", "app/password", "--at", "2020-01-01"],
+        )
+        .await,
+    );
+    assert!(access.contains("history:upgrade"), "{access}");
+
     // Writes continue with the next version number, and all replicas agree.
     let client = cluster.client();
     assert_eq!(client.put("app/password", b"fourth").await, Ok(4));

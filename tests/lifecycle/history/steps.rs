@@ -37,9 +37,13 @@ pub(super) const STEPS: &[Step] = &[
     Step::new("destroy a secret", 1, |site, dice| {
         site.run_on_secret("secret destroy --yes", dice)
     }),
-    Step::new("write a policy", 2, |site, _| {
+    Step::new("write a policy", 2, |site, dice| {
+        let (pattern, capability) = (
+            dice.pick(&["app/*", "app/a", "app/b"]),
+            dice.pick(&["read", "update", "delete"]),
+        );
         let policy = format!(
-            r#"path "secret/data/{}/*" {{ capabilities = ["read"] }}"#,
+            r#"path "secret/data/{pattern}" {{ capabilities = ["{capability}"] }} # {}"#,
             site.step_number
         );
         site.write(POLICY_PATH, json!({"policy": policy}))
@@ -54,14 +58,15 @@ pub(super) const STEPS: &[Step] = &[
         let ids: Vec<Value> = PEOPLE.into_iter().filter(|_| dice.one_in(2)).map(id_of).collect();
         site.write(GROUP_PATH, json!({"member_entity_ids": ids}))
     }),
-    Step::new("change a role", 2, |site, _| {
+    Step::new("change a role", 2, |site, dice| {
         site.write(
             ROLE_PATH,
-            json!({"token_policies": [format!("p{}", site.step_number), "web"]}),
+            json!({"token_policies": [format!("p{}", site.step_number), dice.pick(&["web", "other"])]}),
         )
     }),
-    Step::new("set a password", 1, |site, _| {
-        site.write("auth/userpass/users/ada", json!({"password": site.new_secret()}))
+    Step::new("set a password", 1, |site, dice| {
+        let user = json!({"password": site.new_secret(), "token_policies": [dice.pick(&["web", "other"])]});
+        site.write("auth/userpass/users/ada", user)
     }),
     Step::new("undo the last change", 4, undo_last_change),
     Step::new("return secrets to an earlier time", 2, undo_to_earlier_time),
