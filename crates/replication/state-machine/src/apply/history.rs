@@ -157,9 +157,11 @@ pub(super) fn set_limits(
     Ok(StepResult::Done)
 }
 
-/// Writes the Raft entry's records, one row per lane, and prunes.
-pub(super) fn end_entry(machine: &mut Machine<'_, '_>) -> io::Result<()> {
-    if machine.meta.rules_version < CLUSTER_SETTINGS {
+/// Writes the Raft entry's records, one row per lane, and prunes. `previous_ms` is the state time before the entry.
+pub(super) fn end_entry(machine: &mut Machine<'_, '_>, previous_ms: u64) -> io::Result<()> {
+    // Most entries only read. Of those, the first of each second prunes.
+    let is_idle = machine.history.records.is_empty() && previous_ms / 1_000 == machine.now_ms() / 1_000;
+    if is_idle || machine.meta.rules_version < CLUSTER_SETTINGS {
         return Ok(());
     }
     let stored_meta = history_meta(&*machine.rows)?;

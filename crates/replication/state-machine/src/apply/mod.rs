@@ -233,6 +233,7 @@ fn apply_proposals(
     entry: &Entry,
     order: Order,
 ) -> io::Result<Vec<Option<Outcome>>> {
+    let previous_ms = machine.now_ms();
     if entry.stamp.term == machine.position.term {
         machine.meta.time_ms = machine.meta.time_ms.max(entry.stamp.time_ms);
     }
@@ -248,7 +249,7 @@ fn apply_proposals(
     retry_window::write_outcomes(machine);
     deferred_delete::write_scheduled(machine);
     ended_leases::expire(machine)?;
-    history::end_entry(machine)?;
+    history::end_entry(machine, previous_ms)?;
     audit_log::write_identity_index(machine);
     let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
     audit_pruning::prune(machine, recorded_bytes)?;

@@ -3,7 +3,7 @@
 use super::{Direction, KeyRange, Rows, StateView, Table};
 use crate::model::{HistoryLimits, HistoryRecord, HistoryTag};
 use serde::{Deserialize, Serialize};
-use std::{io, ops::ControlFlow};
+use std::{io, mem, ops::ControlFlow};
 
 /// The key of [`HistoryMeta`]; absent while it has its default.
 pub(crate) const HISTORY_KEY: &[u8] = b"history";
@@ -130,24 +130,34 @@ impl StateView {
             let start = range.start.max(meta.lanes[lane as usize].first);
             let keys = lane.key_range(range.tag, start, range.end);
             heads.push((
-                None,
+                None::<HistoryPosition>,
+                Vec::<HistoryRecord>::new(),
                 lane,
                 self.cursor(Table::History, &keys, Direction::Descending),
             ));
         }
         let mut advancing = 0..heads.len();
         loop {
-            for (position, _, cursor) in &mut heads[advancing] {
-                let key = cursor.next()?.map(|(key, _)| HistoryPosition::of_key(self, key));
-                *position = key.transpose()?;
+            for (position, records, lane, cursor) in &mut heads[advancing] {
+                let Some((key, row)) = cursor.next()? else {
+                    *position = None;
+                    continue;
+                };
+                let row_position = HistoryPosition::of_key(self, key)?;
+                let missing = || self.corruption_error(Table::History, "an indexed row is missing");
+                *records = match range.tag {
+                    None => self.decode(Table::History, row)?,
+                    Some(_) => self
+                        .get(Table::History, &lane.key(None, row_position))?
+                        .ok_or_else(missing)?,
+                };
+                *position = Some(row_position);
             }
-            let newest = heads.iter().enumerate().max_by_key(|(_, head)| head.0);
-            let Some((number, &(Some(position), lane, _))) = newest else {
+            let newest = heads.iter_mut().enumerate().max_by_key(|(_, head)| head.0);
+            let Some((number, (Some(position), records, ..))) = newest else {
                 return Ok(());
             };
-            let missing = || self.corruption_error(Table::History, "an indexed row is missing");
-            let records = self.get(Table::History, &lane.key(None, position))?;
-            if visit(position, records.ok_or_else(missing)?).is_break() {
+            if visit(*position, mem::take(records)).is_break() {
                 return Ok(());
             }
             advancing = number..number + 1;
