@@ -295,6 +295,17 @@ impl Role {
         let field_error = |reason: String| VaultError::field(CERTIFICATE, reason);
         let now = UnixTime::now();
         let mut warnings = Vec::new();
+        // Vault accepts such a bundle, and returns the key to everyone who may read the role.
+        if self.certificate.contains("PRIVATE KEY") {
+            self.certificate = CertificateDer::pem_slice_iter(self.certificate.as_bytes())
+                .map(|der| der.map(|der| certificate_pem(&der)))
+                .collect::<Result<_, _>>()
+                .map_err(|error| field_error(format!("failed to parse certificate: {error}")))?;
+            warnings.push(
+                "`certificate` had a private key, which was left out; a role needs only certificates"
+                    .to_owned(),
+            );
+        }
         for certificate in &self.certificates().map_err(field_error)? {
             match check_validity_and_usage(certificate, now) {
                 Err(CertificateError::InvalidPurpose) if !is_ca(certificate) => {

@@ -117,3 +117,17 @@ async fn each_kind_of_name_restricts_logins() {
     let lookup = token.get("auth/token/lookup-self").await.expect(200).json();
     assert_eq!(lookup["data"]["display_name"], "cert-shop");
 }
+
+#[tokio::test]
+async fn a_private_key_in_a_bundle_is_not_stored() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    enable(&root, "cert").await;
+    let ours = ca("workloads");
+    let role = json!({"certificate": ours.key().serialize_pem() + &ours.pem()});
+    assert_error(&root.post("auth/cert/certs/web", role).await, 200, "private key");
+    let role = root.get("auth/cert/certs/web").await.expect(200).json();
+    assert_eq!(role["data"]["certificate"], ours.pem());
+    let client = client_identity(&cluster, &ours, &params("web"));
+    cert_login(&cluster, &client).await.expect(200);
+}

@@ -173,6 +173,9 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
         }
         Object::Role { .. } => {
             fields.remove("name");
+            if let Some(Value::String(bundle)) = fields.get_mut("certificate") {
+                *bundle = without_private_keys(bundle);
+            }
             // A token role omits these when they are not set.
             fields.entry("token_bound_cidrs").or_insert(Value::Null);
             fields.entry("token_num_uses").or_insert(Value::Null);
@@ -198,6 +201,17 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
         _ => {}
     }
     Ok(fields)
+}
+
+/// Vault stores a private key that was pasted into a certificate role, and Conclave leaves it out.
+fn without_private_keys(bundle: &str) -> String {
+    let mut is_key = false;
+    let lines = bundle.split_inclusive('\n').filter(|line| {
+        let is_boundary = line.starts_with("-----") && line.trim_end().ends_with("PRIVATE KEY-----");
+        is_key ^= is_boundary;
+        !is_key && !is_boundary
+    });
+    lines.collect()
 }
 
 fn rename_deprecated_fields(fields: &mut Fields) {
