@@ -883,6 +883,30 @@ pub(crate) async fn run(
 }
 
 #[tokio::test]
+async fn an_import_into_a_new_mount_is_one_change() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (root, administrator) = (Vault::root(&cluster), cluster.administrator());
+    root.put("app", json!({"a": 1})).await;
+    let (source, options) = (cluster.api(0), ["--to", "copy"]);
+    let output = run(&cluster, &administrator, &source, root.token(), None, &options).await;
+    assert!(output.status.success(), "{output:?}");
+    let history = cluster
+        .command_as(Some(&administrator))
+        .args(["--json", "history"])
+        .output();
+    let history: Value = serde_json::from_slice(&history.expect("it runs").stdout).expect("JSON");
+    let [import, _put] = &history["changes"].as_array().expect("changes")[..] else {
+        panic!("not two changes: {history}");
+    };
+    let events = import["events"].to_string();
+    assert!(
+        events.contains("mount copy/") && events.contains("copy//app"),
+        "{events}"
+    );
+    assert_eq!(import["author"]["name"], import["author"]["principal"]);
+}
+
+#[tokio::test]
 async fn one_mount_keeps_its_ttls_and_options_and_an_approle_mount_its_token_type() {
     let cluster = || TestCluster::builder().nodes(1).start();
     let (old, new) = tokio::join!(cluster(), cluster());

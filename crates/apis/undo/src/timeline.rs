@@ -28,6 +28,8 @@ pub(super) struct Timelines {
     pub(super) objects: Vec<Timeline<ConfigurationEvent>>,
     /// The other configuration that changed in the same period.
     pub(super) other_objects: Vec<Timeline<ConfigurationEvent>>,
+    /// Whether the objects that the caller may not read are missing.
+    pub(super) is_restricted: bool,
 }
 
 /// The events of one object since the first that is reversed, oldest first. It is never empty.
@@ -79,7 +81,7 @@ impl Timelines {
         let Some(since_ms) = request.to_ms.or(starts.into_iter().flatten().min()) else {
             let change = change.unwrap_or_default();
             return Err(TaskError::not_found(format!(
-                "history has no change {change} of the selected objects that you may see"
+                "no change {change} was found among the selected objects that you may see"
             )));
         };
         selected.report_omissions(since_ms, change, report)?;
@@ -118,6 +120,7 @@ impl Timelines {
             secrets,
             objects,
             other_objects,
+            is_restricted: selected.is_restricted,
         })
     }
 }

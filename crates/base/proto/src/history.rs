@@ -213,9 +213,9 @@ pub struct SecretEvent {
     pub id: String,
     /// Where its mount is now. `None` if the mount was removed, or is not a KV mount.
     pub location: Option<Location>,
-    /// Its name after the event.
+    /// Its name after the event, or its present name if the caller may not read that one.
     pub name: String,
-    /// Its name before a move.
+    /// Its name before a move, if the caller may read that name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_name: Option<String>,
     pub action: SecretAction,

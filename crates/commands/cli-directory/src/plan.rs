@@ -95,6 +95,20 @@ impl<'a> Plan<'a> {
     }
 
     pub(crate) fn add(&mut self, relative: &str, operation: Operation<'a>, note: impl Into<String>) {
+        let (operation, note) = match operation {
+            Operation::Put(_, Some(secret))
+            | Operation::Move(secret, _)
+            | Operation::SoftDelete(secret)
+            | Operation::Destroy(secret)
+                if secret.info.is_locked =>
+            {
+                (
+                    Operation::Blocked,
+                    "a static role publishes its password to it".to_owned(),
+                )
+            }
+            operation => (operation, note.into()),
+        };
         let (action, outcome) = match operation {
             Operation::Put(_, None) => ("create", Outcome::Planned),
             Operation::Put(_, Some(_)) => ("update", Outcome::Planned),
@@ -107,7 +121,7 @@ impl<'a> Plan<'a> {
         self.steps.push(Step {
             name: self.scope.printed(relative),
             action,
-            note: note.into(),
+            note,
             outcome,
             error: None,
             name_in_mount: self.scope.name(relative),

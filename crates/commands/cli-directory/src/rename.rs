@@ -1,13 +1,15 @@
 //! `conclave move`: renames secrets within their mount.
 
 use crate::{
+    CONCURRENCY,
     consumers::Consumers,
     plan::{Operation, Plan, ReviewArgs},
     scope::ScopePair,
 };
 use clap::Args;
-use conclave_cli_io::{CliError, output::Format};
-use futures::future::LocalBoxFuture;
+use conclave_cli_io::{CliError, exit::with_context, output::Format};
+use conclave_client::ClientError;
+use futures::{StreamExt, TryStreamExt, future::LocalBoxFuture, stream};
 
 /// Rename a secret or a directory, with all versions
 ///
@@ -33,20 +35,26 @@ impl Move {
                 return Err(CliError::Invalid(message.to_owned()));
             }
             let mut plan = Plan::new(&source);
-            for (relative, secret) in &secrets {
-                let to = destination.printed(relative);
+            let (source, destination, existing) = (&source, &destination, &existing);
+            let steps = secrets.iter().map(|(relative, secret)| async move {
+                let (to, printed) = (destination.name(relative), destination.printed(relative));
                 if existing.contains_key(relative) {
-                    plan.add(relative, Operation::Blocked, format!("{to} already exists"));
-                } else {
-                    let note = format!("to {to}, with {}", secret.version_count());
-                    plan.add(
-                        relative,
-                        Operation::Move(secret, destination.name(relative)),
-                        note,
-                    );
+                    return Ok((relative, Operation::Blocked, format!("{printed} already exists")));
                 }
+                match source.store.check_move(&source.name(relative), &to).await {
+                    Ok(()) => {
+                        let note = format!("to {printed}, with {}", secret.version_count());
+                        Ok((relative, Operation::Move(secret, to), note))
+                    }
+                    Err(ClientError::Invalid(reason)) => Ok((relative, Operation::Blocked, reason)),
+                    Err(error) => Err(with_context("nothing was done", error)),
+                }
+            });
+            let steps: Vec<_> = stream::iter(steps).buffered(CONCURRENCY).try_collect().await?;
+            for (relative, operation, note) in steps {
+                plan.add(relative, operation, note);
             }
-            plan.consumers = Some(Consumers::of(&source).await);
+            plan.consumers = Some(Consumers::of(source).await);
             plan.run(self.review, format).await
         })
     }

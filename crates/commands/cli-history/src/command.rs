@@ -87,7 +87,7 @@ async fn show(id: &str, connection: &Connection, format: Format) -> Result<(), C
     let changes = Changes::read(&connection.client()?, [query], 1).await?;
     if changes.changes.is_empty() {
         let omissions: String = changes.omissions().flat_map(|omission| [" ", omission]).collect();
-        return Err(ClientError::NotFound(format!("history has no change {id}.{omissions}")).into());
+        return Err(ClientError::NotFound(format!("no change {id} was found.{omissions}")).into());
     }
     changes.print(format, text::details)
 }

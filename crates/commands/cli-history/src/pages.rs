@@ -81,7 +81,10 @@ impl Changes {
         })?;
         if format == Format::Text {
             if self.changes.is_empty() {
-                format.print_stderr("History has no such change.");
+                format.print_stderr(match self.omissions().next() {
+                    None => "History has no such change.",
+                    Some(_) => "No matching change was found, but there may have been one.",
+                });
             }
             if self.has_more {
                 format.print_stderr("There are older changes. Raise --limit, or use --until.");

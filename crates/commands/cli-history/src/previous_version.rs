@@ -78,7 +78,10 @@ impl PreviousVersion {
                 if event.name != name || events.first().is_some_and(|newest| newest.id != event.id) {
                     continue;
                 }
-                let previous_name = event.previous_name.clone();
+                // A name that the caller may not read appears as the present one.
+                let previous_name = (event.action == SecretAction::Move)
+                    .then(|| event.previous_name.as_ref().unwrap_or(&secret.name).clone())
+                    .filter(|previous_name| *previous_name != name);
                 events.push(event);
                 if let Some(previous_name) = previous_name {
                     (query, name, has_more) =

@@ -2,7 +2,7 @@
 
 use conclave_cluster::model::{AuditStub, HistoryNote, HistoryTag, SecretId};
 use conclave_identity::Caller;
-use conclave_proto::history::ObjectDifference;
+use conclave_proto::{history::ObjectDifference, identity::AuditIdentity};
 use conclave_seal::{Binding, DecryptError, Keyring, Kind};
 use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,8 @@ pub struct ObjectChange {
     pub namespace: String,
     pub kind: String,
     pub name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown_name: Option<String>,
     pub mount_accessor: Option<String>,
     pub path: String,
     pub state: String,
@@ -41,11 +43,13 @@ impl NoteContent {
         let label = caller.change.as_ref().and_then(|change| change.label.as_ref());
         let change = match label {
             // A key has no space. With the account, no other caller can add to this change.
-            Some(label) => keyed_tag(
-                keyring,
-                "history label",
-                &format!("{} {}", label.key, caller.account()),
-            ),
+            Some(label) => {
+                let administrator =
+                    administrator_behind(caller.principal.as_str(), caller.identity.as_deref());
+                let account = administrator.and_then(|administrator| administrator.principal.as_deref());
+                let account = account.unwrap_or(caller.account().as_str());
+                keyed_tag(keyring, "history label", &format!("{} {account}", label.key))
+            }
             None => request_tag(keyring, &caller.request_id),
         };
         let (object_tag, object) = object.unzip();
@@ -67,6 +71,27 @@ impl NoteContent {
         let json = keyring.decrypt(&binding(commitment, note.change), &note.content)?;
         serde_json::from_slice(&json).map_err(|_| DecryptError::Malformed)
     }
+}
+
+/// The administrator who exchanged their own credential for this root token, as the CLI does during a command. Requests with
+/// either have the same author.
+pub fn administrator_behind<'a>(
+    principal: &str,
+    identity: Option<&'a AuditIdentity>,
+) -> Option<&'a AuditIdentity> {
+    let is_named = |creator: &AuditIdentity, start: &str| {
+        let principal = creator.principal.as_deref();
+        principal.is_some_and(|principal| principal.starts_with(start))
+    };
+    let creator = identity?.created_by.as_deref()?;
+    // `auth/token/create` puts `token-` before every name that a caller chooses.
+    let is_exchanged = match principal.rsplit_once('/')?.0 {
+        "token:root" | "token:temporary-root" => true,
+        "token:token-import" => is_named(creator, "token:root/"),
+        _ => false,
+    };
+    let administrator = creator.chain().find(|creator| !is_named(creator, "token:"));
+    administrator.or(creator.chain().last()).filter(|_| is_exchanged)
 }
 
 /// The tag of a change that is one request.

@@ -191,6 +191,8 @@ impl Mounts {
             };
             unmount(draft, located_mount)?;
             put(draft, namespace, to, &mount)?;
+            draft.summarize::<Mount>(&namespace.home, from, format!("moved to {to}"))?;
+            draft.summarize::<Mount>(&namespace.home, to, format!("moved from {from}"))?;
             ImportBlocks::load(draft, namespace, from)?.copy_to(draft, namespace, to)?;
             Ok(id)
         };
@@ -314,7 +316,8 @@ fn unmount(draft: &mut Draft<'_>, located_mount: &LocatedMount) -> Result<(), Op
     located_mount.mount.check_supported()?;
     let home = &located_mount.namespace.home;
     if located_mount.mount.is_setec() && located_mount.path == DEFAULT_MOUNT_PATH {
-        draft.put(home, DEFAULT_MOUNT_PATH, &DefaultMountMarker)?;
+        let mount = &*located_mount.mount;
+        return Ok(draft.delete_built_in(home, DEFAULT_MOUNT_PATH, mount, &DefaultMountMarker)?);
     }
     Ok(draft.delete::<Mount>(home, &located_mount.path)?)
 }
@@ -327,7 +330,7 @@ pub(super) fn put(
 ) -> Result<(), OperationError> {
     mount.check_supported()?;
     if mount.is_setec() && path == DEFAULT_MOUNT_PATH {
-        draft.delete::<DefaultMountMarker>(&namespace.home, DEFAULT_MOUNT_PATH)?;
+        return Ok(draft.put_built_in::<_, DefaultMountMarker>(&namespace.home, path, mount)?);
     }
     Ok(draft.put(&namespace.home, path, mount)?)
 }

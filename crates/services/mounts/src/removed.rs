@@ -239,7 +239,9 @@ impl Mounts {
             };
             let namespace = namespace.ok_or_else(no_namespace)?;
             let (table, mut mount) = (mount_table(draft, &namespace)?, restorable.mount.clone());
+            let mut summary = "restored".to_owned();
             if let Some(to) = to.filter(|to| *to != restorable.full_path()) {
+                summary = format!("restored from {}", restorable.path);
                 let path = table.path_within(&namespace, to)?;
                 check_path(path)?;
                 check_path_for_engine(path, mount.engine, "restore the mount to")?;
@@ -250,6 +252,7 @@ impl Mounts {
             }
             table.check_free(&restorable.path)?;
             self.mount_again(draft, &namespace, &restorable.path, mount)?;
+            draft.summarize::<Mount>(&namespace.home, &restorable.path, summary)?;
             removal
                 .import_blocks
                 .copy_to(draft, &namespace, &restorable.path)?;

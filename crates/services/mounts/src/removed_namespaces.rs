@@ -153,6 +153,7 @@ impl Mounts {
         record.anchor = Some(self.grant_anchor(draft, &namespace, parent.anchor)?);
         namespace.anchor = record.anchor;
         draft.put(&parent.home, name, &record)?;
+        draft.summarize::<NamespaceRecord>(&parent.home, name, "restored".to_owned())?;
         draft.put(
             &root,
             id,

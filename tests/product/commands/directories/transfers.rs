@@ -45,6 +45,11 @@ async fn a_move_keeps_versions_and_overwrites_nothing() {
 
     cli.succeed("move new/sub/b other/ --yes");
     // A client that polls `new/sub/b` would take another value for the version 1 that it has.
+    cli.expect(
+        "move old/ new/ --dry-run",
+        5,
+        &["1 blocked", "same version numbers"],
+    );
     cli.expect("move old/ new/ --yes", 5, &["same version numbers"]);
     assert_eq!(cli.succeed("get old/sub/b"), "b");
     assert_eq!(cli.succeed("get other/b"), "theirs");
@@ -67,7 +72,8 @@ async fn a_move_needs_to_read_the_source_and_to_write_the_destination() {
     );
     let outsider = cli.with_rules("outsider", &[everything, ("secret/data/new/*", "read")]);
     for token in [blind, outsider] {
-        token.expect("move old/ new/ --yes", 4, &["0 of 1 steps"]);
+        token.expect("move old/ new/ --dry-run", 4, &["nothing was done"]);
+        token.expect("move old/ new/ --yes", 4, &["nothing was done"]);
     }
     let writer = cli.with_rules("writer", &[everything]);
     writer.expect(

@@ -53,6 +53,7 @@ async fn options_select_changes() {
     admin.expect("history --kind policy --prefix a", 2, &["--name"]);
     admin.expect("history --namespace eu", 2, &["--kind"]);
     let reader = admin.with_rules("reader", &[("secret/metadata/app/*", "read")]);
+    reader.expect("history --prefix other/", 0, &["there may have been one"]);
     let printed = reader.expect("history", 0, &["app/db", "Without `audit`"]);
     assert!(!printed.contains("other/db"), "{printed}");
 }
@@ -78,7 +79,7 @@ async fn an_object_shows_its_lines_fields_and_members() {
     admin.expect(
         "user history ada",
         0,
-        &["user ada", "+ token_policies: [\"web\"]", "person "],
+        &["user ada", "+ token_policies: [\"web\"]", "person ada: created"],
     );
     admin.succeed("app create shop --approle --read app/");
     admin.expect("app history shop", 0, &["policy app-shop", "role shop"]);
@@ -95,4 +96,30 @@ async fn lowering_the_retention_needs_a_confirmation() {
         admin.json("history retention --max-age 30d --yes")["keep_days"],
         30
     );
+}
+
+#[tokio::test]
+async fn mounts_and_namespaces_are_moved_and_restored() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("namespace create team");
+    let steps: [(&str, &[&str]); 8] = [
+        ("api delete sys/mounts/secret --yes", &["mount secret/: deleted"]),
+        ("mount restore secret", &["mount secret/: restored"]),
+        (
+            "mount move secret old --yes",
+            &["mount old/: moved from secret/", "mount secret/: moved to old/"],
+        ),
+        ("mount create kv", &["mount kv/: created"]),
+        ("mount delete kv --yes", &["mount kv/: deleted"]),
+        ("mount restore kv --to new", &["mount new/: restored from kv/"]),
+        ("namespace delete team --yes", &["namespace team: deleted"]),
+        ("namespace restore team", &["namespace team: restored"]),
+    ];
+    for (command, expected) in steps {
+        admin.succeed(command);
+        let change = last_change(&admin);
+        assert_eq!(change["event_count"], expected.len(), "{command}: {change}");
+        admin.expect(&format!("history show {}", last_id(&admin)), 0, expected);
+    }
 }

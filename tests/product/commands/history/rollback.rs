@@ -1,6 +1,7 @@
 //! The version to which `secret rollback` returns.
 
-use super::{Cli, put, start};
+use super::{Cli, last_id, put, start};
+use serde_json::json;
 
 #[tokio::test]
 async fn a_rollback_skips_staged_and_rolled_back_versions() {
@@ -21,4 +22,49 @@ async fn a_rollback_skips_staged_and_rolled_back_versions() {
     assert_eq!(roll_back("app/moved"), "good");
     assert_eq!(roll_back("app/moved"), "first");
     admin.expect("secret rollback app/moved", 5, &["secret activate"]);
+}
+
+#[tokio::test]
+async fn history_follows_a_secret_to_its_present_name_and_hides_the_others() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let developer = admin.with_rules(
+        "developer",
+        &[("secret/+/dev/*", "create read update delete list")],
+    );
+    put(&admin, "prod/db", "good");
+    admin.succeed_with("put prod/db", "staged");
+    put(&admin, "prod/db", "bad");
+    put(&admin, "dev/promoted", "one");
+    admin.succeed("move dev/promoted prod/promoted --yes");
+    admin.succeed("move prod/db dev/first --yes");
+    let hidden_move = last_id(&admin);
+    admin.succeed("move dev/first dev/db --yes");
+
+    developer.expect(
+        "secret history dev/db",
+        0,
+        &["dev/db: version 2 staged", "moved from dev/first"],
+    );
+    developer.expect(
+        "secret history dev/first",
+        0,
+        &["moved from a name that you may not read"],
+    );
+    let printed = developer.expect("--json history", 0, &["dev/db"]);
+    assert!(
+        !printed.contains("prod/") && !printed.contains("promoted"),
+        "{printed}"
+    );
+    for query in ["secret history prod/db", "history --prefix prod/"] {
+        assert_eq!(developer.json(query)["changes"], json!([]), "{query}");
+    }
+    developer.expect(
+        &format!("undo {hidden_move} --dry-run"),
+        1,
+        &["may not read the name"],
+    );
+    let printed = developer.expect("secret rollback dev/db", 0, &[]);
+    assert!(!printed.contains("Warning"), "{printed}");
+    assert_eq!(admin.succeed("get dev/db"), "good");
 }

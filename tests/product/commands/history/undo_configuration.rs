@@ -123,6 +123,8 @@ async fn the_settings_of_a_kv_mount_have_a_history_and_return() {
             "api write {mount}/config max_versions=1 delete_version_after=1h"
         ));
         admin.expect(&format!("mount history {mount}"), 0, &["max_versions", "3600s"]);
+        let entries = format!("--json audit list --mount {mount} --action configure");
+        admin.expect(&entries, 0, &["delete_version_after, max_versions changed"]);
         admin.succeed(&undo_last(&admin));
         assert_eq!(admin.json(&read)["data"], settings);
     }
@@ -139,4 +141,45 @@ async fn access_that_is_not_evaluated_is_reported_as_unknown() {
     write_policy(&admin, "direct", "web");
     write_policy(&admin, "direct", "other");
     admin.expect(&undo_last(&admin), 0, &["Unknown: What tokens"]);
+}
+
+#[tokio::test]
+async fn a_deleted_group_returns_to_its_parent() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    put(&admin, "web/db", "one");
+    put(&admin, "web/key", "one");
+    write_policy(&admin, "web", "web");
+    admin.succeed_with(
+        "policy write no-key -",
+        r#"path "secret/data/web/key" { capabilities = ["deny"] }"#,
+    );
+    admin.succeed("auth create userpass");
+    let gil = admin.add_user("gil", "");
+    admin.succeed("group create child --policy web --member user:gil");
+    for (parent, child, policy) in [("middle", "child", "default"), ("top", "middle", "no-key")] {
+        let id = admin.succeed(&format!("api read identity/group/name/{child} --field id"));
+        let fields = format!("policies={policy} member_group_ids={}", id.trim());
+        admin.succeed(&format!("api write identity/group/name/{parent} {fields}"));
+    }
+    let assert_restored = |undo: &str| {
+        gil.expect("get web/db", 4, &[]);
+        admin.expect(undo, 0, &["new ID", "+ member group"]);
+        assert_eq!(gil.succeed("get web/db"), "one");
+        gil.expect("get web/key", 4, &[]);
+        admin.expect(undo, 0, &["nothing to undo"]);
+    };
+    admin.succeed("api delete identity/group/name/child --yes");
+    let undo = undo_last(&admin);
+    admin.expect(
+        &format!("{undo} --kind group --name child"),
+        1,
+        &["not return to group middle"],
+    );
+    assert_restored(&undo);
+
+    admin.succeed("api delete identity/group/name/child --yes");
+    let time = start_of_last_change(&admin);
+    admin.succeed("api delete identity/group/name/middle --yes");
+    assert_restored(&format!("undo --to {time} --kind group --yes"));
 }

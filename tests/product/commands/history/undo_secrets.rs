@@ -2,7 +2,9 @@
 
 use super::{Cli, last_change, last_id, put, start, start_of_last_change};
 use conclave_client::KeyedClient;
+use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::{Value, json};
+use tokio::net::TcpSocket;
 
 /// More than the task describes one by one.
 const MANY: usize = 40;
@@ -159,4 +161,76 @@ async fn a_certificate_executes_only_the_plan_that_it_approved() {
     let approved = send(&Value::Null).await;
     assert_eq!(send(&approved["plan"]).await["is_complete"], true);
     assert_eq!(admin.succeed("get app/db"), "one");
+}
+
+#[tokio::test]
+async fn a_new_secret_stays_if_the_one_that_had_its_name_cannot_return() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    put(&admin, "app/moved", "old");
+    put(&admin, "app/destroyed", "old");
+    admin.succeed("move app/moved app/elsewhere --yes");
+    let time = start_of_last_change(&admin);
+    admin.succeed("secret destroy app/destroyed --yes");
+    let names = ["app/moved", "app/destroyed"];
+    names.iter().for_each(|name| put(&admin, name, "new"));
+    let undo = format!("undo --to {time} --prefix app/ --delete-new --yes");
+    admin.expect(&undo, 1, &["app/moved: it stays", "app/destroyed: it stays"]);
+    assert_eq!(
+        names.map(|name| admin.succeed(&format!("get {name}"))),
+        ["new"; 2]
+    );
+}
+
+#[tokio::test]
+async fn a_plan_lists_what_the_cluster_would_reject() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    put(&admin, "app/reused", "old");
+    admin.succeed("move app/reused app/moved --yes");
+    let time = start_of_last_change(&admin);
+    // Both secrets get a version 2.
+    put(&admin, "app/moved", "new");
+    put(&admin, "app/reused", "another");
+    admin.succeed("secret destroy app/reused --yes");
+    let undo = format!("undo --to {time} --prefix app/ --dry-run");
+    admin.expect(&undo, 1, &["Cannot be undone", "same version numbers"]);
+
+    let id = import(&admin, MANY, "new");
+    admin.succeed("secret update app/K1 --protected true");
+    admin.expect(&format!("undo {id} --dry-run"), 1, &["app/K1: it is protected"]);
+}
+
+#[tokio::test]
+async fn plans_show_a_published_secret_as_blocked() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (admin, root) = (Cli::administrator(&cluster), Vault::root(&cluster));
+    put(&admin, "app/db", "one");
+    admin.succeed_with("put app/db", "staged");
+    let undo = format!(
+        "undo --to {} --prefix app/ --dry-run",
+        start_of_last_change(&admin)
+    );
+    // It refuses connections, and a held role makes none.
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let url = format!("postgres://a:b@{}/a", socket.local_addr().expect("an address"));
+    for (path, body) in [
+        ("sys/mounts/database", json!({"type": "database"})),
+        (
+            "database/config/a",
+            json!({"plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "*", "verify_connection": false}),
+        ),
+        (
+            "database/static-roles/app",
+            json!({"db_name": "a", "username": "app", "password": "a", "hold_rotation": true, "rotation_period": "1h", "publish_to": "secret/app/db"}),
+        ),
+    ] {
+        let response = root.post(path, body).await;
+        assert!(response.status < 300, "{path}: {}", response.text());
+    }
+    admin.expect("move app/ new/ --dry-run", 5, &["1 blocked", "static role"]);
+    put(&admin, "other/db", "two");
+    admin.expect("copy other/ app/ --dry-run", 5, &["1 blocked", "static role"]);
+    admin.expect(&undo, 1, &["static role"]);
 }

@@ -1,7 +1,11 @@
 //! Converts an event to its wire form. History names mounts and namespaces by their IDs, and this finds their current paths.
 
 use conclave_api::AppState;
-use conclave_audit::{PlainRecord, history_note::ObjectChange, redact_tokens};
+use conclave_audit::{
+    PlainRecord,
+    history_note::{ObjectChange, administrator_behind},
+    redact_tokens,
+};
 use conclave_audit_search::{KnownMount, MountDirectory};
 use conclave_cluster::{
     command::VersionChange,
@@ -86,6 +90,7 @@ impl Locations {
                 name,
                 new_name,
                 change,
+                ..
             } => self.describe_secret(&name, new_name.as_ref(), &change),
             ChangedObject::Configuration(object) => self.describe_object(object),
         };
@@ -123,7 +128,11 @@ impl Locations {
 
     fn describe_object(&self, object: ObjectChange) -> HistoryEvent {
         let location = self.of_object(&object);
-        let mut subject = format!("{} {}", object.kind, object.name);
+        let mut subject = format!(
+            "{} {}",
+            object.kind,
+            object.shown_name.as_ref().unwrap_or(&object.name)
+        );
         match (location.namespace, location.mount, &object.mount_accessor) {
             (None, ..) => subject.push_str(" in a deleted namespace"),
             (Some(_), None, Some(accessor)) => subject.push_str(&format!(" in the removed mount {accessor}")),
@@ -158,13 +167,15 @@ impl Locations {
 
 pub(super) fn author(details: &PlainRecord) -> HistoryAuthor {
     let identity = details.identity.as_deref();
-    let name = identity.map(ToString::to_string).filter(|name| !name.is_empty());
+    let name = match (administrator_behind(&details.principal, identity), identity) {
+        (Some(administrator), _) => administrator.label().or_else(|| administrator.principal.clone()),
+        (None, Some(identity)) if identity.label().is_none() && identity.created_by.is_some() => {
+            Some(format!("{} {identity}", details.principal))
+        }
+        (None, identity) => identity.map(ToString::to_string).filter(|name| !name.is_empty()),
+    };
     HistoryAuthor {
-        name: match &name {
-            // A token without a name of its own acts for its creator.
-            Some(name) => name.strip_prefix("via ").unwrap_or(name).to_owned(),
-            None => details.principal.clone(),
-        },
+        name: name.unwrap_or_else(|| details.principal.clone()),
         principal: details.principal.clone(),
         identity: identity.cloned(),
         api: details.api.clone(),
@@ -236,7 +247,10 @@ fn summarize(event: &SecretEvent) -> String {
         SecretAction::Destroy => "destroyed".to_owned(),
         SecretAction::Move => format!(
             "moved from {}",
-            event.previous_name.as_deref().unwrap_or_default()
+            event
+                .previous_name
+                .as_deref()
+                .unwrap_or("a name that you may not read")
         ),
         SecretAction::Configure if event.versions.is_empty() => "metadata or settings changed".to_owned(),
         SecretAction::Configure => format!("metadata or limits of {versions} changed"),

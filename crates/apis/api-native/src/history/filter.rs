@@ -130,28 +130,49 @@ impl<'a> EventFilter<'a> {
         })
     }
 
-    /// Applies the conditions that the selection could not.
-    pub(super) async fn admits(&mut self, event: &DecryptedEvent) -> Result<bool, OperationError> {
-        match &event.object {
-            ChangedObject::Configuration(object) => Ok(self.admits_object(object)),
-            ChangedObject::Secret { name, new_name, .. } => {
-                let names = [Some(name), new_name.as_ref()].into_iter().flatten();
-                let prefix = self
-                    .query
-                    .secrets
-                    .as_ref()
-                    .map_or("", |filter| filter.prefix.as_str());
-                if !names.clone().any(|name| name.name.as_str().starts_with(prefix)) {
-                    return Ok(false);
-                }
-                for name in names {
-                    if !self.may_see_secret(name).await? {
-                        return Ok(false);
-                    }
-                }
-                Ok(true)
-            }
+    /// Applies the conditions that the selection could not, and removes the names that the caller may not read.
+    pub(super) async fn admits(&mut self, event: &mut DecryptedEvent) -> Result<bool, OperationError> {
+        let (name, new_name, present_name) = match &mut event.object {
+            ChangedObject::Configuration(object) => return Ok(self.admits_object(object)),
+            ChangedObject::Secret {
+                name,
+                new_name,
+                present_name,
+                ..
+            } => (name, new_name, present_name),
+        };
+        // A hidden name is replaced by the present one, so only that can select the event in its place.
+        if !self.selects_any([Some(&*name), new_name.as_ref(), present_name.as_ref()]) {
+            return Ok(false);
         }
+        let present_name = present_name
+            .take()
+            .or_else(|| new_name.clone())
+            .unwrap_or_else(|| name.clone());
+        if !self.may_see_secret(&present_name).await? {
+            return Ok(false);
+        }
+        if let Some(new_name) = new_name.as_mut()
+            && !self.may_see_secret(new_name).await?
+        {
+            new_name.clone_from(&present_name);
+        }
+        if !self.may_see_secret(name).await? {
+            *name = new_name.take().unwrap_or(present_name);
+        }
+        Ok(self.selects_any([Some(&*name), new_name.as_ref(), None]))
+    }
+
+    fn selects_any(&self, names: [Option<&FullName>; 3]) -> bool {
+        let Some(filter) = &self.query.secrets else {
+            return true;
+        };
+        let mut names = names.into_iter().flatten().map(|name| name.name.as_str());
+        names.clone().any(|name| name.starts_with(&filter.prefix))
+            && filter
+                .name
+                .as_deref()
+                .is_none_or(|wanted| names.any(|name| name == wanted))
     }
 
     async fn may_see_secret(&mut self, name: &FullName) -> Result<bool, OperationError> {

@@ -14,8 +14,8 @@ use crate::{
     call::{Call, Json},
     errors::NativeError,
 };
-use conclave_proto::history::{HistoryGap, HistoryPage, HistoryQuery, HistoryRetention};
-use conclave_types::{calendar::to_date_ms, time::format_time_ms};
+use conclave_api::past::unreadable_gap;
+use conclave_proto::history::{HistoryPage, HistoryQuery, HistoryRetention};
 use describe::Locations;
 use filter::EventFilter;
 use page::PageBuilder;
@@ -45,8 +45,8 @@ pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
         let stretch = reader.read(filter.selection, cursor, stretch_records, app.deadline());
         let stretch = stretch.await?;
         gaps.extend(stretch.unreadable_ms.map(unreadable_gap));
-        for event in stretch.events {
-            if !filter.admits(&event).await? {
+        for mut event in stretch.events {
+            if !filter.admits(&mut event).await? {
                 continue;
             }
             let has_author =
@@ -80,15 +80,4 @@ pub(super) async fn retention(call: Call) -> Result<Json<HistoryRetention>, Nati
         .operations
         .history_retention(&call.caller, request, app.deadline());
     Ok(Json(retention.await?))
-}
-
-fn unreadable_gap((from_ms, until_ms): (u64, u64)) -> HistoryGap {
-    let (from_ms, until_ms) = (to_date_ms(from_ms), to_date_ms(until_ms));
-    let (start, end) = (format_time_ms(from_ms), format_time_ms(until_ms));
-    HistoryGap {
-        from_ms: Some(from_ms),
-        until_ms,
-        cause: "unreadable".to_owned(),
-        message: format!("from {start} until {end}: some changes cannot be decrypted, or are not authentic"),
-    }
 }

@@ -36,9 +36,13 @@ pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, Nat
         .await?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let before = operations.versions_of(&secret.name, deadline).await?;
-    if let Some(state) = &request.if_state {
-        let change = CheckedChange::SoftDelete(&versions);
-        let deletion = operations.change_checked(&secret.caller, &secret.name, change, Some(state), deadline);
+    if request.if_state.is_some() || request.cas.is_some() {
+        let (state, cas) = (request.if_state.as_deref(), request.cas);
+        let change = CheckedChange::SoftDelete {
+            versions: &versions,
+            cas,
+        };
+        let deletion = operations.change_checked(&secret.caller, &secret.name, change, state, deadline);
         deletion
             .await
             .map_err(|error| mount.error(error, &request.secret))?;

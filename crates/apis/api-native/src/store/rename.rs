@@ -38,7 +38,8 @@ pub(crate) async fn move_secret(call: Call) -> Result<Json<SecretMoved>, NativeE
                 .and(Arc::new(OtherAuthorization(basis)), preconditions);
         }
     }
-    let (app, change) = (&call.app, CheckedChange::Move(&destination.name));
+    let (app, to, is_dry_run) = (&call.app, &destination.name, request.dry_run);
+    let change = CheckedChange::Move { to, is_dry_run };
     let expected = request.if_state.as_deref();
     let move_result =
         app.operations

@@ -1,9 +1,13 @@
 //! Writes the objects one by one, and stops at the first failure.
 //!
 //! Members and attached policies are removed first, then the policies get their texts, and only then are members and policies
-//! added. So nobody who is to lose a policy gets its earlier text, and nobody who is to get one gets its present text.
+//! added. So nobody who is to lose a policy gets its earlier text, and nobody who is to get one gets its present text. A
+//! nested group that is created again gets its members last, when the policies of its parents already apply to it.
 
-use super::{Fields, GRANTING_LISTS, ObjectStep, UNWRITABLE_FIELDS, list_of, members, narrowed, without};
+use super::{
+    Fields, GRANTING_LISTS, ObjectStep, Successors, UNWRITABLE_FIELDS, list_of, members, narrowed, nesting,
+    without,
+};
 use crate::{record_failure, timeline::latest_event};
 use conclave_proto::tasks::undo::{UndoStep, UndoStepState};
 use conclave_tasks::{Api, TaskError};
@@ -14,26 +18,41 @@ enum Phase {
     Removal,
     PolicyDeletion,
     PolicyText,
+    NestedGroup,
     Addition,
+    NestedMembers,
 }
 
 pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [UndoStep]) {
     let mut writes = Vec::new();
     for (index, step) in steps.iter().enumerate() {
         writes.extend(
-            phases(step)
+            phases(step, steps)
                 .into_iter()
                 .map(|(phase, fields)| (phase, index, fields)),
         );
     }
     writes.sort_by_key(|&(phase, index, _)| (phase, index));
     let mut states: Vec<String> = steps.iter().map(|step| step.state.clone()).collect();
-    for (_, index, fields) in writes {
+    let mut new_ids = Successors::new();
+    for (phase, index, fields) in writes {
         let (step, result) = (&steps[index], &mut results[index]);
         let api = api.in_namespace(&step.namespace);
-        match write(&api, step, fields.as_ref(), &mut states[index]).await {
-            Ok(()) if fields == step.target => (result.state, result.error) = (UndoStepState::Done, None),
+        let is_last = fields == step.target;
+        let fields = fields.map(|fields| nesting::with_new_ids(fields, &new_ids));
+        let mut outcome = write(&api, step, fields.as_ref(), &mut states[index]).await;
+        if outcome.is_ok() && phase == Phase::NestedGroup {
+            outcome = api.read(&step.path).await.map(|group| {
+                let id = group.and_then(|group| group["id"].as_str().map(str::to_owned));
+                new_ids.extend(step.member_id.clone().zip(id));
+            });
+        }
+        match outcome {
+            Ok(()) if is_last => (result.state, result.error) = (UndoStepState::Done, None),
             // The step's second write replaces this.
+            Ok(()) if phase == Phase::NestedGroup => {
+                record_failure(result, "it was created without its members")
+            }
             Ok(()) => record_failure(result, "only its removals were made"),
             Err(error) => return record_failure(result, &error.message),
         }
@@ -41,12 +60,17 @@ pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [Undo
 }
 
 /// The writes of a step. `None` deletes the object.
-fn phases(step: &ObjectStep) -> Vec<(Phase, Option<Fields>)> {
+fn phases(step: &ObjectStep, steps: &[ObjectStep]) -> Vec<(Phase, Option<Fields>)> {
+    let has_parent = |id: &String| steps.iter().any(|parent| nesting::adds_group(parent, id));
     let only = |phase| vec![(phase, step.target.clone())];
     match (&step.current, &step.target) {
         (_, None) if step.kind == "policy" => only(Phase::PolicyDeletion),
         _ if step.kind == "policy" => only(Phase::PolicyText),
         (_, None) => only(Phase::Removal),
+        (None, Some(target)) if step.member_id.as_ref().is_some_and(has_parent) => vec![
+            (Phase::NestedGroup, Some(nesting::without_members(target))),
+            (Phase::NestedMembers, step.target.clone()),
+        ],
         (None, _) => only(Phase::Addition),
         (Some(current), Some(target)) => {
             let narrowed = narrowed(current, target);

@@ -1,6 +1,6 @@
 //! A group's lists of members. History has only their changes, and a write needs them whole.
 
-use super::{Fields, ObjectStep, list_of};
+use super::{Fields, ObjectStep, Successors, list_of};
 use conclave_proto::history::ConfigurationEvent;
 use conclave_tasks::{Api, ENDS_FIELD, TaskError, api::strings, digest_of, permissions::unless_denied};
 use serde_json::{Value, json};
@@ -33,6 +33,7 @@ pub(super) async fn complete(
     api: &Api,
     step: &mut ObjectStep,
     changes: NetChanges,
+    successors: &Successors,
     obstacles: &mut Vec<String>,
 ) -> Result<bool, TaskError> {
     let Some(target) = step.target.as_mut().filter(|target| target["type"] == "internal") else {
@@ -61,7 +62,9 @@ pub(super) async fn complete(
                     .removed
                     .insert(id.clone(), name.clone());
             } else if !was_added && !ids.contains(id) {
-                if let Some(reason) = why_not_member(api, list, id).await? {
+                if !successors.contains_key(id)
+                    && let Some(reason) = why_not_member(api, list, id).await?
+                {
                     obstacles.push(format!("{name} does not become a member again: {reason}"));
                     continue;
                 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `limits` | what an undo never writes or deletes |
 //! | `members` | a group's lists of members |
+//! | `nesting` | returns a group that is created again to its parents |
 //! | `setups` | keeps the objects of a team, an application or single sign-on together |
 //! | `access` | who gains and who loses what |
 //! | `execution` | the order of the writes, and their verification |
@@ -12,6 +13,7 @@ mod access;
 mod execution;
 mod limits;
 mod members;
+mod nesting;
 mod setups;
 
 pub(super) use access::access_changes;
@@ -28,6 +30,7 @@ use conclave_proto::{
     tasks::undo::{UndoReport, UndoStep},
 };
 use conclave_tasks::{Api, GROUPS_PATH, TaskError, api::strings, permissions::Permissions};
+use nesting::Successors;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +63,8 @@ pub(super) struct ObjectStep {
     target: Option<Fields>,
     /// The changes of its members, with their names.
     members: BTreeMap<String, MemberDifference>,
+    /// For a group that is created again: the ID by which the steps of its parents list it.
+    member_id: Option<String>,
 }
 
 /// What the plan finds out about one object.
@@ -122,9 +127,12 @@ pub(super) async fn plan(
     let mut findings = Vec::new();
     for timeline in &timelines.objects {
         findings.push(match api.facts().has_token {
-            true => examine(api, timeline).await?,
+            true => examine(api, timeline, &Successors::new()).await?,
             false => Finding::impossible("undoing configuration needs a Vault token"),
         });
+    }
+    if api.facts().has_token {
+        nesting::examine_parents(api, &timelines.objects, &mut findings).await?;
     }
     report.needs_token = !api.facts().has_token && !findings.is_empty();
 
@@ -162,7 +170,10 @@ pub(super) async fn plan(
         }
     }
     warn_of_new(report, &new_objects);
+    let new_members = nesting::new_members(&findings);
     setups::keep_together(timelines, &mut findings);
+    nesting::require_parents(timelines, &mut findings);
+    nesting::require_members(&new_members, &mut findings);
 
     let (mut steps, mut permissions) = (Vec::new(), BTreeMap::<String, Permissions>::new());
     for (finding, timeline) in findings.into_iter().zip(&timelines.objects) {
@@ -192,6 +203,10 @@ pub(super) async fn plan(
         .any(|step| step.kind == "role" && step.current.is_some())
     {
         let warning = "An undo revokes nothing. The tokens, certificates and credentials that a role issued stay valid.";
+        report.warnings.push(warning.to_owned());
+    }
+    if timelines.is_restricted && steps.iter().any(|step| step.member_id.is_some()) {
+        let warning = "A deleted group returns only to the parent groups that you may read. Others may have restricted its members.";
         report.warnings.push(warning.to_owned());
     }
     steps.sort_by(|one, other| one.subject.cmp(&other.subject));
@@ -227,7 +242,11 @@ impl Finding {
     }
 }
 
-async fn examine(api: &Api, timeline: &Timeline<ConfigurationEvent>) -> Result<Finding, TaskError> {
+async fn examine(
+    api: &Api,
+    timeline: &Timeline<ConfigurationEvent>,
+    successors: &Successors,
+) -> Result<Finding, TaskError> {
     let (latest, first, left) = (
         timeline.latest(),
         &timeline.first().event,
@@ -251,7 +270,7 @@ async fn examine(api: &Api, timeline: &Timeline<ConfigurationEvent>) -> Result<F
         obstacles: limits::omissions(timeline),
         ..Finding::default()
     };
-    let member_changes = members::net_changes(timeline.selected());
+    let member_changes = nesting::with_successors(members::net_changes(timeline.selected()), successors);
     if target == current && member_changes.is_empty() {
         return Ok(finding);
     }
@@ -273,6 +292,7 @@ async fn examine(api: &Api, timeline: &Timeline<ConfigurationEvent>) -> Result<F
         current,
         target,
         members: BTreeMap::new(),
+        member_id: None,
     };
     let has_changed = !is_on_the_way(
         step.current.as_ref(),
@@ -284,7 +304,15 @@ async fn examine(api: &Api, timeline: &Timeline<ConfigurationEvent>) -> Result<F
             .any(|member| !member_changes.contains_key(member));
     if step.kind == "group" {
         let api = api.in_namespace(namespace);
-        if !members::complete(&api, &mut step, member_changes, &mut finding.obstacles).await? {
+        if !members::complete(
+            &api,
+            &mut step,
+            member_changes,
+            successors,
+            &mut finding.obstacles,
+        )
+        .await?
+        {
             return Ok(Finding::conflict());
         }
         if let (None, Some(target)) = (&step.current, &step.target) {
@@ -295,9 +323,14 @@ async fn examine(api: &Api, timeline: &Timeline<ConfigurationEvent>) -> Result<F
                     finding.successor_id = group["id"].as_str().map(str::to_owned);
                     return Ok(finding);
                 }
+                // An undo was interrupted between its two writes.
+                Some(group) if members::is_same_group(&group, &nesting::without_members(target)) => {
+                    finding.successor_id = group["id"].as_str().map(str::to_owned);
+                }
                 Some(_) => return Ok(Finding::impossible("another group has its name now")),
                 None => {}
             }
+            step.member_id = finding.successor_id.clone().or_else(|| nesting::group_id(event));
         }
     }
     if step.current == step.target {

@@ -79,7 +79,7 @@ async fn execute_step(api: &Api, step: &SecretStep) -> Result<(), TaskError> {
                 "store/activate"
             }
             Action::SoftDelete { versions, active } => {
-                body["if_state"] = require_active(api, step, *active).await?.into();
+                body["cas"] = json!(active.unwrap_or(0));
                 if !action.deletes_active_version() {
                     body["versions"] = json!(versions);
                 }

@@ -14,6 +14,10 @@ const DESTROYED_VERSIONS: &str =
     "destroyed versions stay destroyed; `conclave backup recover` brings them back from a backup";
 const SWITCHED_VERSIONS: &str = "only the Scaleway API enables and disables versions";
 const METADATA: &str = "history does not keep its metadata; `conclave secret update` changes it";
+const HIDDEN_NAME: &str = "you may not read the name that it had before a move";
+const LOCKED: &str = "a static role publishes its password to it, so nothing else may change it";
+const PROTECTED: &str =
+    "it is protected from deletion; `conclave secret update --protected false` changes that";
 
 /// How a secret was.
 pub(super) struct Goal {
@@ -26,6 +30,8 @@ pub(super) struct Goal {
     deleted: BTreeSet<u32>,
     /// What no action restores.
     pub(super) omissions: BTreeSet<&'static str>,
+    /// Whether a later change than the first may have protected it, which a listing does not show.
+    pub(super) may_be_protected: bool,
 }
 
 /// One request. `active` is the version that must be active when it is executed.
@@ -86,6 +92,7 @@ impl Goal {
                     omissions.extend([SWITCHED_VERSIONS]);
                 }
                 SecretAction::Configure if !first.is_new => omissions.extend([METADATA]),
+                _ if is_move_from_hidden_name(event) && !first.is_new => omissions.extend([HIDDEN_NAME]),
                 _ => {}
             }
             versions.extend(
@@ -108,7 +115,11 @@ impl Goal {
             true => timeline.last_selected().name.clone(),
             false => first.previous_name.as_ref().unwrap_or(&first.name).clone(),
         };
+        let may_be_protected = timeline.0.iter().any(|entry| {
+            entry.event.action == SecretAction::Configure && entry.change.id != timeline.first().change.id
+        });
         Self {
+            may_be_protected,
             name,
             active,
             live,
@@ -208,6 +219,7 @@ impl Goal {
             is_gone || [left.active_after, timeline.first().event.active_before].contains(&secret.active);
         if !is_active_expected
             || ![&left.name, &self.name].contains(&&latest.name)
+            || (self.name != latest.name && timeline.others().any(is_move_from_hidden_name))
             || (was_deleted_later && self.active != secret.active)
             || timeline
                 .interleaved()
@@ -219,6 +231,20 @@ impl Goal {
             return Decision::Impossible(format!("another secret has the name {} now", self.name));
         }
         Decision::Actions(actions)
+    }
+
+    /// Why the secret would reject the actions of a decision.
+    pub(super) fn rejection(&self, decision: &Decision, secret: &Observation) -> Option<String> {
+        let Decision::Actions(actions) = decision else {
+            return None;
+        };
+        let deletes_all = |action: &Action| matches!(action, Action::SoftDelete { versions, .. } if secret.live.iter().all(|version| versions.contains(version)));
+        if secret.is_locked {
+            Some(LOCKED.to_owned())
+        } else {
+            (secret.must_keep_a_live_version && self.live.is_empty() && actions.iter().any(deletes_all))
+                .then(|| PROTECTED.to_owned())
+        }
     }
 
     /// The actions that remain for a secret with this name. They are empty if it has reached the goal.
@@ -246,6 +272,10 @@ impl Goal {
         }
         actions
     }
+}
+
+fn is_move_from_hidden_name(event: &SecretEvent) -> bool {
+    event.action == SecretAction::Move && event.previous_name.is_none()
 }
 
 impl Action {

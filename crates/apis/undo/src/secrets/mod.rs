@@ -15,7 +15,8 @@ pub(super) use execution::execute;
 use super::{obstacle, timeline::Timeline, warn_of_new};
 use conclave_proto::{
     browse::SecretPermissions,
-    history::SecretEvent,
+    history::{SecretAction, SecretEvent},
+    messages::ErrorCode,
     printed_name,
     store::Location,
     tasks::{
@@ -27,12 +28,12 @@ use conclave_proto::{
 use conclave_tasks::{Api, TaskError};
 use futures::{StreamExt, TryStreamExt, stream};
 use goal::{Action, Decision, Goal};
-use serde::Serialize;
+use serde::{Serialize, de::IgnoredAny};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The concurrent requests of one undo, well below a node's default limit for a principal.
-const CONCURRENCY: usize = 16;
+/// The concurrent requests of one undo: as many as of an import, and half of a node's default limit for a principal.
+const CONCURRENCY: usize = 64;
 /// In a larger plan, the permissions on one secret stand for its directory.
 const CHECKED_SECRETS_MAX: usize = 256;
 
@@ -92,6 +93,8 @@ pub(super) async fn plan(
         }
         let observations = observation::observe(api, location, &wanted).await?;
         let has_versions = has_versions(api, location).await?;
+        let old_secrets = secrets.iter().filter(|(_, goal)| goal.active.is_some());
+        let old_names: BTreeSet<String> = old_secrets.map(|(_, goal)| goal.name.clone()).collect();
         for (timeline, mut goal) in secrets {
             let SecretEvent { id, name, .. } = &timeline.latest().event;
             let subject = printed(location, name);
@@ -99,8 +102,18 @@ pub(super) async fn plan(
             report
                 .obstacles
                 .extend(goal.omissions.iter().map(|reason| obstacle(&subject, *reason)));
+            let rejection = match &decision {
+                Decision::Actions(actions) => move_rejection(api, location, timeline, actions).await?,
+                _ => None,
+            };
+            let rejection = rejection.or_else(|| goal.rejection(&decision, observations.get(name)?));
             match decision {
                 Decision::Actions(actions) if actions.is_empty() => {}
+                // Even soft-deleted, it would keep the name from the earlier secret.
+                Decision::Actions(_) if timeline.first().event.is_new && old_names.contains(name) => {
+                    let reason = "it stays, because the secret that had its name before cannot return there";
+                    report.obstacles.push(obstacle(&subject, reason));
+                }
                 Decision::Actions(actions)
                     if !deletes_new
                         && goal.active.is_none()
@@ -113,6 +126,11 @@ pub(super) async fn plan(
                 {
                     let reason = "a KV v1 mount cannot soft-delete it; `conclave secret destroy` erases it";
                     report.obstacles.push(obstacle(&subject, reason));
+                }
+                Decision::Actions(_) if rejection.is_some() => {
+                    report
+                        .obstacles
+                        .extend(rejection.map(|reason| obstacle(&subject, reason)));
                 }
                 Decision::Actions(actions) => {
                     let (id, location, name) = (id.clone(), location.clone(), name.clone());
@@ -140,6 +158,34 @@ pub(super) async fn plan(
     }
     check_permissions(api, &steps).await?;
     Ok(steps)
+}
+
+/// Why the cluster would reject the move among these actions.
+async fn move_rejection(
+    api: &Api,
+    location: &Location,
+    timeline: &Timeline<SecretEvent>,
+    actions: &[Action],
+) -> Result<Option<String>, TaskError> {
+    // Only the versions that it gained since can have the numbers of another secret under its former name.
+    let has_gained_versions = timeline
+        .0
+        .iter()
+        .any(|entry| entry.event.action == SecretAction::Put);
+    let Some(Action::Move { to, .. }) = actions.last().filter(|_| has_gained_versions) else {
+        return Ok(None);
+    };
+    let name = &timeline.latest().event.name;
+    let request = json!({ "location": location, "secret": name, "to": to, "dry_run": true });
+    match api.native_post::<IgnoredAny>("store/move", &request).await {
+        Ok(_) => Ok(None),
+        // An earlier action restores it.
+        Err(error) if error.code == ErrorCode::NotFound => Ok(None),
+        Err(error) if matches!(error.code, ErrorCode::Conflict | ErrorCode::InvalidRequest) => {
+            Ok(Some(error.message))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 fn printed(location: &Location, name: &str) -> String {

@@ -23,6 +23,9 @@ pub(super) struct Observation {
     pub(super) live: BTreeSet<u32>,
     /// The versions that can be undeleted. The time is the highest possible one if it is unknown.
     pub(super) deleted_at_ms: BTreeMap<u32, u64>,
+    /// Whether it is protected, and has no disabled version. A listing shows neither this nor a lock.
+    pub(super) must_keep_a_live_version: bool,
+    pub(super) is_locked: bool,
 }
 
 /// The secrets among these that exist, by name.
@@ -46,7 +49,8 @@ pub(super) async fn observe(
             let live = BTreeSet::from_iter(secret.versions);
             // A listing omits deleted versions, even the active one.
             let is_enough = |goal: &&Goal| {
-                goal.live.is_subset(&live)
+                !goal.may_be_protected
+                    && goal.live.is_subset(&live)
                     && (secret.active.is_some() || (goal.active.is_none() && live.is_empty()))
             };
             if secret.is_metadata_hidden || !goals.iter().all(is_enough) {
@@ -73,11 +77,15 @@ pub(super) async fn observe(
     for secret in secrets.into_iter().flatten() {
         let mut observation = Observation {
             active: secret.description.active,
+            must_keep_a_live_version: secret.description.is_protected,
+            is_locked: secret.is_locked,
             ..Observation::default()
         };
         for version in secret.description.versions {
             if version.state == VersionStatus::Enabled {
                 observation.live.insert(version.version);
+            } else if version.state == VersionStatus::Disabled {
+                observation.must_keep_a_live_version = false;
             } else if version.state == VersionStatus::Deleted {
                 // A version can have been deleted by its limits, which changes no time.
                 let has_limits = version.expires_ms.is_some() || version.reads_left.is_some();

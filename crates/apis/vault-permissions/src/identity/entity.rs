@@ -109,12 +109,11 @@ impl Record for Entity {
             "certificate_principals": self.certificate_principals,
             "aliases": self.aliases.iter().map(Alias::history_fields).collect::<Value>(),
         });
-        Some(HistoryView::new(
-            "person",
-            &self.name,
-            format!("identity/entity/id/{}", self.id),
-            fields,
-        ))
+        let path = format!("identity/entity/id/{}", self.id);
+        let mut view = HistoryView::new("person", &self.name, path, fields);
+        let name = self.verified_name();
+        view.shown_name = (name != self.name).then(|| name.to_owned());
+        Some(view)
     }
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -229,7 +228,7 @@ pub enum EntityKey<'a> {
 
 impl EntityKey<'_> {
     /// The name of the entity's record, or of the index record that points to it.
-    pub(super) fn path(self) -> String {
+    pub(crate) fn path(self) -> String {
         match self {
             Self::Id(id) => format!("{DIRECTORY}/{id}"),
             Self::FormerId(id) => format!("{DIRECTORY}/former/{id}"),

@@ -66,6 +66,10 @@ struct Target {
     view_of: fn(&DecryptedRecord) -> Result<Option<HistoryView>, CorruptRecordError>,
     built_in_view: fn(&DecryptedRecord) -> Option<HistoryView>,
     member_name: fn(&Draft<'_>, &NamespacePath, &str, &str) -> Option<String>,
+    /// See [`Draft::summarize`].
+    summary: Option<String>,
+    /// For a marker: the built-in record whose deletion it records.
+    deleted_built_in: Option<(NameKey, HistoryView)>,
 }
 
 enum PendingChange {
@@ -152,6 +156,51 @@ impl<'a> Draft<'a> {
     /// Deletes a record, which need not exist.
     pub fn delete<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> Result<(), RegistryError> {
         self.target::<R>(namespace, name)?.next = PendingChange::Nothing;
+        Ok(())
+    }
+
+    /// Deletes a `record` that is built in, and stores a `marker` of that under the same name.
+    pub fn delete_built_in<R: Record, M: Record>(
+        &mut self,
+        namespace: &NamespacePath,
+        name: &str,
+        record: &R,
+        marker: &M,
+    ) -> Result<(), RegistryError> {
+        self.delete::<R>(namespace, name)?;
+        self.put(namespace, name, marker)?;
+        let target = self.target::<R>(namespace, name)?;
+        // A record that was never stored has no step, so the marker's carries its history.
+        let deleted_built_in = match target.stored_record {
+            None => record.history_view(name).map(|view| (target.name_key, view)),
+            Some(_) => None,
+        };
+        self.target::<M>(namespace, name)?.deleted_built_in = deleted_built_in;
+        Ok(())
+    }
+
+    /// Stores a record that is built in, and deletes the marker of [`Self::delete_built_in`].
+    pub fn put_built_in<R: Record, M: Record>(
+        &mut self,
+        namespace: &NamespacePath,
+        name: &str,
+        record: &R,
+    ) -> Result<(), RegistryError> {
+        if self.target::<M>(namespace, name)?.stored_record.is_some() {
+            self.target::<R>(namespace, name)?.built_in_view = |_| None;
+        }
+        self.delete::<M>(namespace, name)?;
+        self.put(namespace, name, record)
+    }
+
+    /// Describes a record's change for history and the audit log, if "created" or "deleted" would mislead.
+    pub fn summarize<R: Record>(
+        &mut self,
+        namespace: &NamespacePath,
+        name: &str,
+        summary: String,
+    ) -> Result<(), RegistryError> {
+        self.target::<R>(namespace, name)?.summary = Some(summary);
         Ok(())
     }
 
@@ -294,6 +343,21 @@ impl<'a> Draft<'a> {
 
     /// `None` if history does not see the target change.
     fn change_of(&self, target: &Target) -> Option<RecordChange> {
+        if let Some((name_key, view)) = &target.deleted_built_in {
+            let change = RecordChange::new(
+                &target.namespace,
+                *name_key,
+                Some(Some(view.clone())),
+                None,
+                &|_, _| None,
+            )?;
+            let summary = self
+                .targets
+                .get(&(name_key.store, name_key.name))?
+                .summary
+                .clone();
+            return Some(RecordChange { summary, ..change });
+        }
         let after = match &target.next {
             PendingChange::Same => return None,
             PendingChange::Record(record) => (target.view_of)(record).ok()?,
@@ -310,7 +374,9 @@ impl<'a> Draft<'a> {
                 .and_then(|record| (target.view_of)(record).ok()),
         };
         let member_name = |field: &str, id: &str| (target.member_name)(self, &target.namespace, field, id);
-        RecordChange::new(&target.namespace, target.name_key, before, after, &member_name)
+        let change = RecordChange::new(&target.namespace, target.name_key, before, after, &member_name)?;
+        let summary = target.summary.clone();
+        Some(RecordChange { summary, ..change })
     }
 
     fn target<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> io::Result<&mut Target> {
@@ -329,6 +395,8 @@ impl<'a> Draft<'a> {
                 view_of: |record| Ok(record.as_record::<R>()?.history_view(&record.name)),
                 built_in_view: |record| record.as_record::<R>().ok()?.built_in_view(&record.name),
                 member_name: R::member_name,
+                summary: None,
+                deleted_built_in: None,
             };
             self.targets.insert(key, target);
         }

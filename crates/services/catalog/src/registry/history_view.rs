@@ -9,12 +9,14 @@ use zeroize::Zeroizing;
 
 /// A record as Vault's API shows it, without secrets and without fields that every write changes. A write that leaves the
 /// view equal has no history.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct HistoryView {
     /// One of the kinds that `conclave_proto::history::ConfigurationEvent` lists.
     pub kind: &'static str,
     /// The name that people use.
     pub name: String,
+    /// What to show in its place, if it was generated.
+    pub shown_name: Option<String>,
     /// The accessor of the object's mount, if `path` is relative to a mount.
     pub mount_accessor: Option<String>,
     /// Where the API reads and writes the object.
@@ -33,6 +35,7 @@ impl HistoryView {
         Self {
             kind,
             name: name.to_owned(),
+            shown_name: None,
             mount_accessor: None,
             path,
             fields: match fields {
@@ -76,6 +79,8 @@ pub struct RecordChange {
     pub members: BTreeMap<&'static str, MemberChanges>,
     /// The secrets that differ.
     pub secret_fields: BTreeSet<&'static str>,
+    /// What happened, if the views do not show it.
+    pub summary: Option<String>,
 }
 
 /// IDs, and their names.
@@ -130,6 +135,7 @@ impl RecordChange {
             object: HistoryTag(*name_key.name.0.last_chunk()?),
             members: members.collect(),
             secret_fields: secret_fields.collect(),
+            summary: None,
             before,
             was_corrupt,
             after,

@@ -96,7 +96,7 @@ impl Operations {
                 &|_, _| None,
             );
             let settings = SecretSettings::from(settings);
-            let mut step = call.step(match stored_settings {
+            let operation = match stored_settings {
                 StoredSettings::Nothing => Operation::Create {
                     place: name_key,
                     secret: SecretId(random_bytes()),
@@ -112,12 +112,11 @@ impl Operations {
                     metadata: None,
                     settings: Some(settings),
                 },
-            });
+            };
+            let mut step =
+                self.store_settings_step(caller, &call.keyring, store, operation, record_change)?;
             if let StoredSettings::Settings { secret, revision, .. } = stored_settings {
                 step.preconditions = vec![Precondition::AtRevision { secret, revision }];
-            }
-            if let Some(record_change) = record_change {
-                self.add_history(caller, &call.keyring, &mut step, record_change)?;
             }
             let response = call.propose_steps(vec![step]).await?;
             let applied = LogPosition::from(&response);

@@ -11,8 +11,15 @@ use conclave_cluster::{
     model::{NameHmac, NameKey},
 };
 use conclave_seal::SYSTEM_NAMESPACE;
+use conclave_types::name::FullName;
 
 impl Operations {
+    /// Whether a secret is locked in this node's state.
+    pub fn is_locked(&self, name: &FullName) -> Result<bool, OperationError> {
+        let lock_key = Self::write_lock_key(self.sealer.keyring()?.name_key(name));
+        Ok(self.cluster.view().secret_at(&lock_key)?.is_some())
+    }
+
     /// The name key of the lock on the secret with this name key.
     pub fn write_lock_key(secret: NameKey) -> NameKey {
         // The three HMACs are independent, so the result identifies the secret as well as they do.
@@ -77,12 +84,19 @@ impl Call<'_> {
         }
     }
 
+    /// Fails as a change of a locked secret would.
+    pub(super) fn check_unlocked(&self) -> Result<(), OperationError> {
+        match self.is_locked_locally() {
+            true => Err(locked_error()),
+            false => Ok(()),
+        }
+    }
+
     fn is_locked_locally(&self) -> bool {
         let Subject::Secret(name) = self.subject else {
             return false;
         };
-        let lock_key = Operations::write_lock_key(self.keyring.name_key(name));
-        matches!(self.operations.cluster.view().secret_at(&lock_key), Ok(Some(_)))
+        matches!(self.operations.is_locked(name), Ok(true))
     }
 
     /// Whether the node itself calls, as it does to destroy versions after their recovery period.

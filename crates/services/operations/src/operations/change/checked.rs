@@ -7,15 +7,15 @@ use super::{
 };
 use crate::operations::{
     Caller, OperationError, Operations, SecretFacts,
-    call::{Call, by_name_key},
+    call::{Call, by_name_key, single_step_result},
     cas_retry::ConflictBackoff,
     target::audit_name,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::FETCH,
-    command::{Operation, Outcome, Precondition, Step},
-    model::{Action, NameKey, SecretId, SecretRecord, Version},
+    command::{MetadataRead, Operation, Outcome, Precondition, Step},
+    model::{Action, NameKey, SecretId, SecretRecord, Tombstone, Version},
 };
 use conclave_proto::store::STATE_CHANGED;
 use conclave_types::{grants::Action as Right, name::FullName};
@@ -25,13 +25,16 @@ use tokio::time::Instant;
 /// A change that can depend on a secret's state. Each requires `delete`.
 #[derive(Clone, Copy)]
 pub enum CheckedChange<'a> {
-    /// Soft-deletes these versions, or the active one if there are none.
-    SoftDelete(&'a [Version]),
+    /// Soft-deletes these versions, or the active one if there are none. `cas` is the version that must be active, or 0 for none.
+    SoftDelete {
+        versions: &'a [Version],
+        cas: Option<u32>,
+    },
     /// As [`Operations::delete`].
     Destroy,
     /// Renames the secret within its store. It also requires `get`, because other users may be able to read the new
     /// name, and `put` on that name.
-    Move(&'a FullName),
+    Move { to: &'a FullName, is_dry_run: bool },
 }
 
 /// The text that identifies a secret's current state.
@@ -79,13 +82,13 @@ impl Operations {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let action = match change {
-            CheckedChange::SoftDelete(_) => Action::DeleteVersion,
+            CheckedChange::SoftDelete { .. } => Action::DeleteVersion,
             CheckedChange::Destroy => Action::Delete,
-            CheckedChange::Move(_) => Action::Move,
+            CheckedChange::Move { .. } => Action::Move,
         };
         let mut call = Call::begin(self, caller, action, Subject::Secret(name), deadline).await?;
         call.require(Right::Delete, None).await?;
-        if let CheckedChange::Move(to) = change {
+        if let CheckedChange::Move { to, .. } = change {
             call.require(Right::Get, None).await?;
             let destination_call = Call::begin(self, caller, action, Subject::Secret(to), deadline).await?;
             destination_call.require(Right::Put, None).await?;
@@ -102,8 +105,32 @@ impl Operations {
         };
         call.check_name(name, secret, &record.name, freshness.index)
             .await?;
-        if expected.is_some_and(|expected| expected != state_text(secret, record.revision)) {
+        let active = record.active.map_or(0, Version::get);
+        if expected.is_some_and(|expected| expected != state_text(secret, record.revision))
+            || matches!(change, CheckedChange::SoftDelete { cas: Some(cas), .. } if cas != active)
+        {
             let error = OperationError::PreconditionFailed(STATE_CHANGED.to_owned());
+            return Err(call.audit_failure(name_key, error).await);
+        }
+        if let CheckedChange::Move { to, is_dry_run: true } = change {
+            let destination = view
+                .name_key_secrets(&call.keyring.name_key(to))?
+                .unwrap_or_default();
+            let overlaps = |tombstone: &Tombstone| {
+                tombstone.secret != Some(secret) && tombstone.used.intersects(&record.used)
+            };
+            let error = if destination.secret.is_some() {
+                OperationError::AlreadyExists
+            } else if destination.tombstones.iter().any(overlaps) {
+                OperationError::NumbersOverlap
+            } else {
+                let read = call.step_as(
+                    Action::Info,
+                    Operation::Look(MetadataRead::Secret(by_name_key(name_key))),
+                );
+                single_step_result(call.propose_steps(vec![read]).await?.outcome)??;
+                return call.check_unlocked();
+            };
             return Err(call.audit_failure(name_key, error).await);
         }
         let steps = steps(&mut call, name_key, (secret, &record), change).await?;
@@ -143,7 +170,7 @@ async fn steps(
                 recoverable_ms: None,
             }));
         }
-        CheckedChange::SoftDelete(versions) => {
+        CheckedChange::SoftDelete { versions, .. } => {
             let (_, verb) = audit_action_and_verb(USER_DELETION);
             let change = USER_DELETION;
             if versions.is_empty() {
@@ -161,7 +188,7 @@ async fn steps(
                 }
             }
         }
-        CheckedChange::Move(to) => {
+        CheckedChange::Move { to, .. } => {
             call.detail = Some(format!("to {}", audit_name(to)));
             Operation::Move {
                 at,

@@ -15,11 +15,12 @@ pub(super) fn find(view: &StateView, selection: &HistorySelection) -> io::Result
     let (meta, mut gaps) = (view.history_meta()?, Vec::new());
     // The ends are state times, and inclusive.
     let mut add = |from_ms: Option<u64>, until_ms: u64, cause: &str, reason: &str| {
-        if until_ms < selection.since_ms || from_ms.is_some_and(|from_ms| from_ms >= selection.until_ms) {
+        let calendar = view.calendar();
+        let from_ms = from_ms.map(|from_ms| calendar.earliest_date_ms(from_ms));
+        if until_ms < selection.since_ms || from_ms >= Some(calendar.ordered_date_ms(selection.until_ms)) {
             return;
         }
-        let date_ms = |state_ms| view.calendar().ordered_date_ms(state_ms);
-        let (from_ms, until_ms) = (from_ms.map(date_ms), date_ms(until_ms));
+        let until_ms = calendar.ordered_date_ms(until_ms);
         let start = from_ms.map(|from_ms| format!("from {} ", format_time_ms(from_ms)));
         let (start, end) = (start.unwrap_or_default(), format_time_ms(until_ms));
         gaps.push(HistoryGap {

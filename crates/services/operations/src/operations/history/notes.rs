@@ -3,17 +3,19 @@
 use super::summary::summarize;
 use crate::operations::{Caller, OperationError, Operations};
 use conclave_audit::{
-    PlainRecord, Subject,
+    NewRecord, PlainRecord, Subject,
     history_note::{NoteContent, ObjectChange, keyed_tag},
+    redact_tokens,
 };
 use conclave_catalog::registry::{HistoryView, Plan, RecordChange};
 use conclave_cluster::{
     apply::{CLUSTER_SETTINGS, HISTORY_NOTE_BYTES_MAX},
-    command::Step,
+    command::{Operation, Step},
+    model::{Action, HistoryTag},
 };
 use conclave_proto::history::{ChangeOptions, MemberDifference, ObjectDifference};
 use conclave_seal::Keyring;
-use conclave_types::plaintext;
+use conclave_types::{name::StorePath, plaintext};
 use serde_json::{Map, json};
 
 /// The contents that one command adds to history. The rest of a note is names and paths, which have far lower limits.
@@ -30,52 +32,65 @@ impl Operations {
         let Plan {
             steps, mut changes, ..
         } = plan;
-        changes
-            .values()
-            .try_for_each(|change| check_state(keyring, change, caller))?;
-        if self.cluster.state_machine_version() < CLUSTER_SETTINGS {
-            changes.clear();
-        }
         let mut remaining_bytes = CONTENT_BYTES_MAX;
         let steps = steps.into_iter().enumerate().map(|(position, draft_step)| {
-            let object = changes
-                .remove(&position)
-                .and_then(|change| Some((change.object, describe(keyring, change, &mut remaining_bytes)?)));
-            let mut record = PlainRecord::new(caller, &self.node_name, Subject::Other(&draft_step.what));
-            record.summary = object.as_ref().map(|(_, object)| object.summary.clone().into());
-            let mut step = record.step_for(
-                &self.cluster,
-                keyring,
-                caller,
-                draft_step.action,
-                draft_step.operation,
-            );
+            let record = PlainRecord::new(caller, &self.node_name, Subject::Other(&draft_step.what));
+            let (action, operation) = (draft_step.action, draft_step.operation);
+            let object =
+                self.describe_change(caller, keyring, changes.remove(&position), &mut remaining_bytes)?;
+            let mut step = self.step_with_note(caller, keyring, record, (action, operation), object);
             step.preconditions = draft_step.preconditions;
-            if let Some(stub) = step.audit.as_mut().filter(|_| object.is_some()) {
-                NoteContent::attach(stub, keyring, caller, object);
-            }
-            step
+            Ok(step)
         });
-        Ok(steps.collect())
+        steps.collect()
     }
 
-    /// Like [`Self::steps_of_plan`], for a step that changes configuration outside the registry.
-    pub(in crate::operations) fn add_history(
+    /// Like [`Self::steps_of_plan`], for a step that changes a store's settings, which are outside the registry.
+    pub(in crate::operations) fn store_settings_step(
         &self,
         caller: &Caller,
         keyring: &Keyring,
-        step: &mut Step,
-        change: RecordChange,
-    ) -> Result<(), OperationError> {
+        store: &StorePath,
+        operation: Operation,
+        change: Option<RecordChange>,
+    ) -> Result<Step, OperationError> {
+        let record = PlainRecord::new(caller, &self.node_name, Subject::Store(store));
+        let mut remaining_bytes = CONTENT_BYTES_MAX;
+        let object = self.describe_change(caller, keyring, change, &mut remaining_bytes)?;
+        Ok(self.step_with_note(caller, keyring, record, (Action::Configure, operation), object))
+    }
+
+    /// Checks the state that the caller requires. `None` if there is nothing to record.
+    fn describe_change(
+        &self,
+        caller: &Caller,
+        keyring: &Keyring,
+        change: Option<RecordChange>,
+        remaining_bytes: &mut usize,
+    ) -> Result<Option<(HistoryTag, ObjectChange)>, OperationError> {
+        let Some(change) = change else { return Ok(None) };
         check_state(keyring, &change, caller)?;
-        if self.cluster.state_machine_version() >= CLUSTER_SETTINGS
-            && let Some(stub) = &mut step.audit
-        {
-            let (tag, mut remaining_bytes) = (change.object, CONTENT_BYTES_MAX);
-            let object = describe(keyring, change, &mut remaining_bytes);
-            NoteContent::attach(stub, keyring, caller, object.map(|object| (tag, object)));
+        if self.cluster.state_machine_version() < CLUSTER_SETTINGS {
+            return Ok(None);
         }
-        Ok(())
+        let tag = change.object;
+        Ok(describe(keyring, change, remaining_bytes).map(|object| (tag, object)))
+    }
+
+    fn step_with_note(
+        &self,
+        caller: &Caller,
+        keyring: &Keyring,
+        mut record: NewRecord<'_>,
+        (action, operation): (Action, Operation),
+        object: Option<(HistoryTag, ObjectChange)>,
+    ) -> Step {
+        record.summary = object.as_ref().map(|(_, object)| object.summary.clone().into());
+        let mut step = record.step_for(&self.cluster, keyring, caller, action, operation);
+        if let Some(stub) = step.audit.as_mut().filter(|_| object.is_some()) {
+            NoteContent::attach(stub, keyring, caller, object);
+        }
+        step
     }
 }
 
@@ -121,7 +136,10 @@ fn describe(keyring: &Keyring, change: RecordChange, remaining_bytes: &mut usize
         secret_fields: change.secret_fields.into_iter().map(str::to_owned).collect(),
         is_incomplete: change.was_corrupt,
     };
-    let summary = summarize(&difference);
+    let summary = match &change.summary {
+        Some(summary) => redact_tokens(summary).into_owned(),
+        None => summarize(&difference),
+    };
     match remaining_bytes.checked_sub(plaintext::json(&difference).len()) {
         Some(bytes) => *remaining_bytes = bytes,
         None => {
@@ -138,6 +156,7 @@ fn describe(keyring: &Keyring, change: RecordChange, remaining_bytes: &mut usize
         namespace: change.namespace.as_str().to_owned(),
         kind: view.kind.to_owned(),
         name: view.name.clone(),
+        shown_name: view.shown_name.clone(),
         mount_accessor: view.mount_accessor.clone(),
         path: view.path.clone(),
         state,

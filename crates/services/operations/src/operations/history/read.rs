@@ -11,7 +11,10 @@ use conclave_audit::{
 };
 use conclave_cluster::{
     command::MetadataRead,
-    model::{Action, HistoryRecord, HistoryTag, NameHmac, NameKey, SecretChange, SecretChangeKind},
+    model::{
+        Action, Ciphertext, HistoryRecord, HistoryTag, NameHmac, NameKey, SecretChange, SecretChangeKind,
+        SecretId,
+    },
     state::{HistoryLane, HistoryPosition, HistoryRange, StateView},
 };
 use conclave_proto::history::HistoryGap;
@@ -85,6 +88,8 @@ pub enum ChangedObject {
         name: FullName,
         /// Its name after a move.
         new_name: Option<FullName>,
+        /// Its name now, unless it was destroyed. It is looked up only for a [restricted](HistoryReader::is_restricted) caller.
+        present_name: Option<FullName>,
         change: SecretChange,
     },
     Configuration(ObjectChange),
@@ -131,8 +136,10 @@ impl HistoryReader<'_> {
         records_max: usize,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<HistoryStretch, OperationError>> {
-        let read =
-            move |view: &StateView, keyring: &Keyring| selection.read(view, keyring, cursor, records_max);
+        let is_restricted = self.is_restricted;
+        let read = move |view: &StateView, keyring: &Keyring| {
+            selection.read(view, keyring, cursor, records_max, is_restricted)
+        };
         self.operations.read_audit(self.caller, deadline, read).boxed()
     }
 
@@ -153,13 +160,20 @@ impl HistorySelection {
         keyring: &Keyring,
         cursor: Option<HistoryCursor>,
         records_max: usize,
+        is_restricted: bool,
     ) -> io::Result<HistoryStretch> {
+        // Such a caller may know a secret only by its present name.
+        let name_key = self.name_key.filter(|_| is_restricted);
+        let named_secret = name_key
+            .map(|name_key| view.secret_at(&name_key))
+            .transpose()?
+            .flatten();
         let mut range = self.range(view)?;
         if let Some(HistoryCursor { mut row, .. }) = cursor {
             row.sequence = row.sequence.saturating_add(1);
             range.end = range.end.min(row);
         }
-        let (mut stretch, mut last) = (HistoryStretch::default(), cursor);
+        let (mut stretch, mut last, mut lookup_result) = (HistoryStretch::default(), cursor, Ok(()));
         view.visit_history(range, &mut |row, mut records| {
             if let Some(cursor) = cursor.filter(|cursor| cursor.row == row) {
                 records.truncate(cursor.record);
@@ -176,10 +190,19 @@ impl HistorySelection {
                     .note
                     .as_ref()
                     .map_or(0, |note| note.content.ciphertext.len());
-                if !self.may_select(&record) {
+                if !self.may_select(&record, named_secret) {
                     continue;
                 }
-                match decrypt(keyring, position, record) {
+                let change = record.secret.as_ref().filter(|_| is_restricted);
+                let present_name = match change.map_or(Ok(None), |change| view.secret_description(&change.id))
+                {
+                    Ok(secret) => secret.map(|secret| secret.name),
+                    Err(error) => {
+                        lookup_result = Err(error);
+                        return ControlFlow::Break(());
+                    }
+                };
+                match decrypt(keyring, position, record, present_name) {
                     Ok(event) => {
                         let is_selected =
                             |event: &DecryptedEvent| self.change.is_none_or(|id| id == event.change);
@@ -195,7 +218,7 @@ impl HistorySelection {
             }
             ControlFlow::Continue(())
         })?;
-        Ok(stretch)
+        lookup_result.map(|()| stretch)
     }
 
     /// The rows that can have selected records.
@@ -227,7 +250,7 @@ impl HistorySelection {
         Ok(range)
     }
 
-    fn may_select(&self, record: &HistoryRecord) -> bool {
+    fn may_select(&self, record: &HistoryRecord, named_secret: Option<SecretId>) -> bool {
         let note = record.note.as_ref();
         let has_name_key = |selected: NameKey| {
             let matches = |name_key: &NameKey| {
@@ -235,7 +258,8 @@ impl HistorySelection {
                     && (selected.name == NameHmac::NONE || selected.name == name_key.name)
             };
             record.secret.as_ref().is_some_and(|secret| {
-                matches(&secret.name_key)
+                named_secret == Some(secret.id)
+                    || matches(&secret.name_key)
                     || matches!(&secret.kind, SecretChangeKind::Move { to, .. } if matches(to))
             })
         };
@@ -255,6 +279,7 @@ fn decrypt(
     keyring: &Keyring,
     cursor: HistoryCursor,
     record: HistoryRecord,
+    present_name: Option<Ciphertext>,
 ) -> Result<Option<DecryptedEvent>, DecryptError> {
     let details = PlainRecord::open(keyring, &record.details, &record.commitment)?;
     let (change, title, object) = match &record.note {
@@ -282,9 +307,11 @@ fn decrypt(
                 SecretChangeKind::Move { name, .. } => Some(keyring.decrypt_name(change.id, name)?),
                 _ => None,
             };
+            let present_name = present_name.map(|name| keyring.decrypt_name(change.id, &name));
             ChangedObject::Secret {
                 name,
                 new_name,
+                present_name: present_name.transpose()?,
                 change,
             }
         }

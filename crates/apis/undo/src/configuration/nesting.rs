@@ -1,0 +1,146 @@
+//! Returns a deleted group to its parents, whose policies may restrict its members.
+//!
+//! The group gets a new ID. Until it has one, the steps of its parents list it by its former ID.
+
+use super::{
+    Fields, Finding, ObjectStep, examine, list_of,
+    members::{GROUPS, LISTS, NetChanges},
+    narrowed, without,
+};
+use crate::timeline::{Timeline, Timelines};
+use conclave_proto::history::ConfigurationEvent;
+use conclave_tasks::{Api, TaskError};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Each round finds the successors of one more level of deleted groups.
+const ROUNDS_MAX: usize = 16;
+
+/// By a deleted group's ID: that of the group in its place, or the same if that is yet to be created.
+pub(super) type Successors = BTreeMap<String, String>;
+
+/// Examines again the groups that lost a member group which returns. `findings` correspond to `timelines`.
+pub(super) async fn examine_parents(
+    api: &Api,
+    timelines: &[Timeline<ConfigurationEvent>],
+    findings: &mut [Finding],
+) -> Result<(), TaskError> {
+    let mut known = Successors::new();
+    for _ in 0..ROUNDS_MAX {
+        let successor = |(finding, timeline): (&Finding, &Timeline<ConfigurationEvent>)| {
+            let planned_id = || finding.step.as_ref()?.member_id.clone();
+            let id = finding.successor_id.clone().or_else(planned_id)?;
+            Some((group_id(&timeline.latest().event)?, id))
+        };
+        let successors: Successors = findings.iter().zip(timelines).filter_map(successor).collect();
+        if successors == known {
+            break;
+        }
+        for (finding, timeline) in findings.iter_mut().zip(timelines) {
+            if timeline
+                .selected()
+                .any(|event| event.difference.members.contains_key(GROUPS))
+            {
+                *finding = examine(api, timeline, &successors).await?;
+            }
+        }
+        known = successors;
+    }
+    Ok(())
+}
+
+/// The IDs by which parents list the groups that these steps create.
+pub(super) fn new_members(findings: &[Finding]) -> BTreeSet<String> {
+    let steps = findings.iter().filter_map(|finding| finding.step.as_ref());
+    steps.filter_map(|step| step.member_id.clone()).collect()
+}
+
+/// Takes the steps from the deleted groups that one of their parents does not take back.
+pub(super) fn require_parents(timelines: &Timelines, findings: &mut [Finding]) {
+    // Each group that stays deleted can be the parent of another.
+    while let Some((position, parent)) = find_orphan(timelines, findings) {
+        findings[position].step = None;
+        findings[position].obstacles.push(format!(
+            "it would not return to {parent}, whose policies may restrict its members; undo both together"
+        ));
+    }
+}
+
+/// The position of such a group, and its parent's name.
+fn find_orphan<'a>(timelines: &'a Timelines, findings: &[Finding]) -> Option<(usize, &'a str)> {
+    let objects = || findings.iter().zip(&timelines.objects);
+    let is_stuck =
+        |finding: &Finding| finding.step.is_none() && (finding.is_conflict || !finding.obstacles.is_empty());
+    let stuck = objects().filter_map(|(finding, timeline)| is_stuck(finding).then_some(timeline));
+    let unselected = timelines.other_objects.iter();
+    let unselected = unselected.filter(|timeline| timeline.latest().event.difference.after.is_some());
+    let parents: Vec<_> = stuck
+        .chain(unselected)
+        .filter(|timeline| timeline.first().event.kind == "group")
+        .collect();
+    objects().enumerate().find_map(|(position, (finding, timeline))| {
+        let (id, deletion) = (finding.step.as_ref()?.member_id.as_ref()?, timeline.latest());
+        let parent = parents.iter().copied().find(|parent| {
+            let entries = parent
+                .0
+                .iter()
+                .filter(|entry| entry.change.id == deletion.change.id);
+            let mut members = entries.filter_map(|entry| entry.event.difference.members.get(GROUPS));
+            members.any(|groups| groups.removed.contains_key(id))
+        })?;
+        Some((position, parent.latest().subject.as_str()))
+    })
+}
+
+/// Takes the steps from the parents of those `expected` groups that are not created after all.
+pub(super) fn require_members(expected: &BTreeSet<String>, findings: &mut [Finding]) {
+    let missing = expected - &new_members(findings);
+    for finding in findings {
+        if finding
+            .step
+            .take_if(|step| missing.iter().any(|id| adds_group(step, id)))
+            .is_some()
+        {
+            finding
+                .obstacles
+                .push("a group that was its member is not created again".to_owned());
+        }
+    }
+}
+
+pub(super) fn adds_group(step: &ObjectStep, id: &str) -> bool {
+    step.members
+        .get(GROUPS)
+        .is_some_and(|groups| groups.added.contains_key(id))
+}
+
+pub(super) fn group_id(event: &ConfigurationEvent) -> Option<String> {
+    let id = event.path.as_deref()?.strip_prefix("identity/group/id/");
+    id.map(str::to_owned)
+}
+
+/// The removal of a group and the addition of its successor cancel each other.
+pub(super) fn with_successors(changes: NetChanges, successors: &Successors) -> NetChanges {
+    let mut net_changes = NetChanges::new();
+    for ((list, id), change) in changes {
+        let key = (list, successors.get(&id).cloned().unwrap_or(id));
+        if net_changes.remove(&key).is_none() {
+            net_changes.insert(key, change);
+        }
+    }
+    net_changes
+}
+
+pub(super) fn without_members(group: &Fields) -> Fields {
+    narrowed(group, &without(group, &LISTS))
+}
+
+/// Replaces former IDs among the member groups.
+pub(super) fn with_new_ids(mut fields: Fields, new_ids: &Successors) -> Fields {
+    if fields.contains_key(GROUPS) {
+        let ids = list_of(&fields, GROUPS);
+        let ids: BTreeSet<&String> = ids.iter().map(|id| new_ids.get(id).unwrap_or(id)).collect();
+        fields.insert(GROUPS.to_owned(), json!(ids));
+    }
+    fields
+}
