@@ -38,7 +38,8 @@ async fn history_follows_a_secret_to_its_present_name_and_hides_the_others() {
     put(&admin, "dev/promoted", "one");
     admin.succeed("move dev/promoted prod/promoted --yes");
     admin.succeed("move prod/db dev/first --yes");
-    let hidden_move = last_id(&admin);
+    let undo = format!("undo {} --dry-run", last_id(&admin));
+    developer.expect(&undo, 1, &["may not read the name"]);
     admin.succeed("move dev/first dev/db --yes");
 
     developer.expect(
@@ -59,11 +60,6 @@ async fn history_follows_a_secret_to_its_present_name_and_hides_the_others() {
     for query in ["secret history prod/db", "history --prefix prod/"] {
         assert_eq!(developer.json(query)["changes"], json!([]), "{query}");
     }
-    developer.expect(
-        &format!("undo {hidden_move} --dry-run"),
-        1,
-        &["may not read the name"],
-    );
     let printed = developer.expect("secret rollback dev/db", 0, &[]);
     assert!(!printed.contains("Warning"), "{printed}");
     assert_eq!(admin.succeed("get dev/db"), "good");
