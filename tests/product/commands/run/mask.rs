@@ -1,7 +1,7 @@
 //! `conclave run --mask`.
 
 use super::{
-    assert_fails, cluster_with, rotate, run_script,
+    assert_fails, cluster_with, printed, rotate, run_script,
     supervisor::{IDLE, Supervisor, WATCH},
 };
 use conclave_testkit::{TIMEOUT, eventually};
@@ -62,6 +62,23 @@ async fn traces_variables_fields_and_keys_are_hidden() {
         5,
         "too large for --mask",
     );
+}
+
+#[tokio::test]
+async fn the_quoting_of_shells_is_hidden() {
+    let cluster = cluster_with(&[
+        ("app/SECRET_A", r#"hidden $`\" it's hidden'"#),
+        ("app/SECRET_B", "hidden ä\t'hidden"),
+    ])
+    .await;
+    let script = r#"
+        export -p | grep -a SECRET_
+        for locale in C C.UTF-8; do
+            LC_ALL=$locale bash -c 'export -p | grep -a SECRET_; set -x; printf "%q\n" "$SECRET_A" "$SECRET_B"' 2>&1
+        done"#;
+    let output = printed(&mut run_script(&cluster, MASK, script));
+    assert!(!output.contains("hidden"), "{output}");
+    assert_eq!(output.matches("***").count(), 14, "{output}");
 }
 
 #[tokio::test]
@@ -160,6 +177,18 @@ async fn closed_full_and_slow_outputs_are_handled() {
         (output.len(), exit_of(&mut child).await.code()),
         (100_000, Some(9))
     );
+
+    // After the program's exit, a signal ends the wait for the reader. Output is lost, so that is no success.
+    let mut child = start("head -c 100000 /dev/zero; echo $$ > new; mv new pid");
+    wait_for_file("pid").await;
+    let pid = fs::read_to_string(cluster.path().join("pid")).expect("the file");
+    eventually("the program is reaped", TIMEOUT, async || {
+        let is_gone = fs::metadata(format!("/proc/{}", pid.trim())).is_err();
+        is_gone.then_some(()).ok_or_else(|| "it exists".to_owned())
+    })
+    .await;
+    kill_process(Pid::from_child(&child), Signal::TERM).expect("it runs");
+    assert_eq!(exit_of(&mut child).await.code(), Some(1));
 }
 
 #[tokio::test]

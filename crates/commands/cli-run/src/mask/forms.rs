@@ -11,13 +11,33 @@ use zeroize::Zeroizing;
 pub(super) const VALUE_BYTES_MIN: usize = 8;
 /// The line lengths of `openssl base64` and `base64`.
 const BASE64_COLUMNS: [usize; 2] = [64, 76];
+/// The punctuation that a percent-encoder keeps besides `-._`, and its space.
+const URL_STYLES: [(&str, &str); 8] = [
+    ("~", "%20"),       // RFC 3986
+    ("~/", "%20"),      // Python's `quote`
+    ("~!'()*", "%20"),  // JavaScript's `encodeURIComponent`
+    ("~$&+,;=", "%20"), // Go's `UserPassword`
+    ("~$&+:=@", "%20"), // Go's `PathEscape`
+    ("~", "+"),         // Queries in Python and Go
+    ("*", "+"),         // Queries in JavaScript and Java
+    ("", "+"),          // Queries in PHP
+];
+/// What bash escapes between double quotes, as in `export -p`, and in `printf %q`.
+const SHELL_ESCAPED_BYTES: [&str; 2] = ["$`\"\\", "$`\"\\ !,^'{}[]()<>|&;*?"];
+/// What JSON encoders escape although they need not: most of them, Python's, Go's, and that of templates.
+const JSON_STYLES: [fn(char) -> bool; 4] = [
+    |_| false,
+    |character| character > '~',
+    |character| "<>&\u{2028}\u{2029}".contains(character),
+    |character| character.is_control() || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(character),
+];
 
 pub(super) type Form = Zeroizing<Vec<u8>>;
 
 /// The distinct forms of a value, of its fields, and of their lines. `None` if they have more than `bytes_max` bytes.
 pub(super) fn forms_of(value: &[u8], bytes_max: usize) -> Option<Vec<Form>> {
     let mut texts = vec![Zeroizing::new(value.to_vec())];
-    if let Ok(json) = serde_json::from_slice(value) {
+    if let Ok(json) = serde_json::from_slice(value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value)) {
         add_fields(json, &mut texts);
     }
     let (mut forms, mut total_bytes) = (Vec::new(), 0);
@@ -65,19 +85,17 @@ fn encodings(bytes: &[u8]) -> Vec<Form> {
     for offset in 0..3 {
         forms.extend([STANDARD_NO_PAD, URL_SAFE_NO_PAD].map(|engine| base64_at(&engine, bytes, offset)));
     }
-    // RFC 3986, Python's `quote`, JavaScript's `encodeURIComponent`, and HTML forms.
-    for (kept_bytes, space) in [("", "%20"), ("/", "%20"), ("!'()*", "%20"), ("", "+")] {
-        forms.push(url_encoded(bytes, kept_bytes, space));
-    }
+    forms.extend(URL_STYLES.map(|(kept_bytes, space)| url_encoded(bytes, kept_bytes, space)));
+    forms.extend(SHELL_ESCAPED_BYTES.map(|escaped_bytes| backslash_escaped(bytes, escaped_bytes)));
+    forms.extend([false, true].map(|is_ascii_only| dollar_quoted(bytes, is_ascii_only)));
     if let Ok(text) = str::from_utf8(bytes) {
-        // Between single quotes, as `bash -x` prints it.
-        forms.push(text.replace('\'', r"'\''").into_bytes().into());
-        // Most encoders, Python's, and Go's.
-        forms.push(json_escaped(text, |_| false));
-        forms.push(json_escaped(text, |character| character > '~'));
-        forms.push(json_escaped(text, |character| {
-            "<>&\u{2028}\u{2029}".contains(character)
-        }));
+        // Between single quotes: bash's way, and that of dash and Python. dash opens no quotes at the end.
+        for quote in [r"'\''", r#"'"'"'"#] {
+            let quoted_text = Zeroizing::new(text.replace('\'', quote));
+            let content = quoted_text.strip_suffix('\'').unwrap_or(&quoted_text);
+            forms.push(content.as_bytes().to_vec().into());
+        }
+        forms.extend(JSON_STYLES.map(|is_escaped| json_escaped(text, is_escaped)));
     }
     forms
 }
@@ -98,7 +116,7 @@ fn wrapped_base64(bytes: &[u8], columns: usize) -> Form {
 fn url_encoded(bytes: &[u8], kept_bytes: &str, space: &str) -> Form {
     let mut form = Zeroizing::new(Vec::with_capacity(bytes.len() * 3));
     for &byte in bytes {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || kept_bytes.as_bytes().contains(&byte) {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || kept_bytes.as_bytes().contains(&byte) {
             form.push(byte);
         } else if byte == b' ' {
             form.extend(space.bytes());
@@ -109,7 +127,33 @@ fn url_encoded(bytes: &[u8], kept_bytes: &str, space: &str) -> Form {
     form
 }
 
-/// The content of a JSON string, in which the characters of `is_escaped` are escaped although they need not be.
+fn backslash_escaped(bytes: &[u8], escaped_bytes: &str) -> Form {
+    let mut form = Zeroizing::new(Vec::with_capacity(bytes.len() * 2));
+    for &byte in bytes {
+        if escaped_bytes.as_bytes().contains(&byte) {
+            form.push(b'\\');
+        }
+        form.push(byte);
+    }
+    form
+}
+
+/// The content of bash's `$'…'`. Without a UTF-8 locale, it has only ASCII.
+fn dollar_quoted(bytes: &[u8], is_ascii_only: bool) -> Form {
+    let mut form = Zeroizing::new(Vec::with_capacity(bytes.len() * 4));
+    for &byte in bytes {
+        match byte {
+            b'\\' | b'\'' | b'\t' | b'\n' | b'\r' => form.extend(byte.escape_ascii()),
+            _ if byte.is_ascii_control() || (is_ascii_only && !byte.is_ascii()) => {
+                form.extend(format!("\\{byte:03o}").bytes());
+            }
+            _ => form.push(byte),
+        }
+    }
+    form
+}
+
+/// The content of a JSON string.
 fn json_escaped(text: &str, is_escaped: fn(char) -> bool) -> Form {
     let json = Zeroizing::new(serde_json::to_string(text).expect("a string is valid JSON"));
     let mut form = Zeroizing::new(Vec::with_capacity(json.len()));
@@ -149,6 +193,19 @@ mod tests {
             "it%27s+%22%3C%C3%A9%2F%F0%9F%98%80%3E",
         ] {
             assert!(has_form("it's \"<é/😀>\n", form), "{form}");
+        }
+    }
+
+    #[test]
+    fn encoders_differ_in_what_they_escape() {
+        for (value, form) in [
+            ("ab+cd/ef&gh=i:k", "ab+cd%2Fef&gh=i%3Ak"),
+            ("ab+cd/ef&gh=i:k", "ab+cd%2Fef&gh=i:k"),
+            ("Xk9!mP2(v*L~8w", "Xk9%21mP2%28v*L%7E8w"),
+            ("abc\u{2028}déf<ghijk", r"abc\u2028déf<ghijk"),
+            ("\u{feff}{\"a\": \"after a BOM\"}", "after a BOM"),
+        ] {
+            assert!(has_form(value, form), "{form}");
         }
     }
 

@@ -11,6 +11,8 @@ use forms::{VALUE_BYTES_MIN, forms_of, is_too_short};
 use futures::future::join_all;
 use history::History;
 use relay::RelayResult;
+use rustix::process::Signal;
+use signal_hook::flag::register_conditional_default;
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -18,7 +20,7 @@ use std::{
     os::{fd::AsFd, unix::fs::MetadataExt},
     pin::pin,
     process::Command,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::{sync::watch, time::timeout};
@@ -94,7 +96,7 @@ impl Mask {
 
     /// Waits until all that the program wrote has been passed on. Call it when the program has exited. After `interruption`,
     /// it gives up on a reader that takes nothing.
-    pub(crate) async fn finish(self, interruption: impl Future) -> io::Result<()> {
+    pub(crate) async fn finish(self, interruption: impl Future<Output = Signal>) -> io::Result<()> {
         drop((self.stdout, self.stderr));
         let mut results = pin!(async {
             let mut results = join_all(self.relays).await.into_iter();
@@ -106,7 +108,12 @@ impl Mask {
         drop(self.matchers);
         tokio::select! {
             result = &mut results => result,
-            _ = interruption => timeout(BACKGROUND_TIMEOUT, results).await.unwrap_or(Ok(())),
+            signal = interruption => {
+                // The error message may block on the same reader, so the next signal must end this process.
+                register_conditional_default(signal.as_raw(), Arc::new(AtomicBool::new(true)))?;
+                let result = timeout(BACKGROUND_TIMEOUT, results).await;
+                result.map_err(|_| io::Error::other("interrupted while waiting for its reader"))?
+            }
         }
     }
 }
