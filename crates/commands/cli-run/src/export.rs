@@ -13,6 +13,7 @@ use conclave_env::{export::Syntax, names::Variable};
 use conclave_types::plural::counted;
 use futures::{FutureExt, future::BoxFuture};
 use std::{
+    fs,
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
 };
@@ -82,6 +83,11 @@ impl Export {
             return Err(CliError::Usage(
                 "--json prints JSON; remove it or --template, or add --output".to_owned(),
             ));
+        }
+        if let (Some(template), Some(path)) = (&self.template, path)
+            && fs::canonicalize(path).is_ok_and(|path| fs::canonicalize(template).ok() == Some(path))
+        {
+            return Err(CliError::Usage("--output would replace the template".to_owned()));
         }
         let syntax = match (self.format, format) {
             (Some(ExportFormat::Json), _) => Syntax::Json,

@@ -209,8 +209,17 @@ impl Selection {
             }
         }
         variables.retain(|Variable { name, .. }| {
-            !self.is_excluded(name) && !self.option_variables().any(|variable| variable == name)
+            let mut options = self.explicit.iter().chain(&self.files);
+            !self.is_excluded(name) && !options.any(|reference| reference.variable == *name)
         });
+        if let Some(Variable { name, source, .. }) = variables
+            .iter()
+            .find(|variable| self.generated.contains(&variable.name))
+        {
+            return Err(CliError::Invalid(format!(
+                "both {source:?} and --template or --certificate would set {name}; rename one, or add --exclude {name}"
+            )));
+        }
         names::check_collisions(&variables).map_err(invalid)?;
         Ok(variables)
     }

@@ -185,14 +185,15 @@ async fn an_error_names_the_line_and_never_a_value() {
         ("--template C=missing.tmpl", 5, "missing.tmpl"),
         ("--template a.tmpl", 2, "NAME=FILE"),
         ("--template C=a.tmpl --env C=app/A", 2, "sets C"),
+        ("--template A=a.tmpl", 5, "--exclude A"),
         ("--template C=a.tmpl --named-files=/proc", 2, "tmpfs"),
     ] {
         let options = format!("--prefix app/ {options}");
         assert_fails(&mut run_script(&cluster, &options, "echo started"), code, cause);
     }
-    for option in ["--json", "--format=json"] {
+    for option in ["--json", "--format=json", "--output=./a.tmpl"] {
         let arguments = format!("export --prefix app/ --template a.tmpl {option}");
-        assert_fails(&mut conclave(&cluster, &arguments), 2, "--template");
+        assert_fails(&mut conclave(&cluster, &arguments), 2, "template");
     }
 }
 
