@@ -83,7 +83,7 @@ pub struct CacheStatus {
     pub is_from_fallback: bool,
     /// Why the last poll failed.
     pub error: Option<ClientError>,
-    /// Why the fallback file was not written, or that it was deleted. Log it: the next start may depend on the file.
+    /// Why the fallback file was not written, that it was deleted, or that it replaced another one. Log it: the next start may depend on the file.
     pub fallback_warning: Option<String>,
 }
 
@@ -272,7 +272,7 @@ fn polling_client(client: &Client) -> Client {
     let position = RandomState::new().hash_one(0_u8) as usize % client.addresses.len();
     let mut client = client.clone();
     client.preferred_index = Arc::new(AtomicUsize::new(position));
-    client.has_proxy_error = Arc::default();
+    (client.has_proxy_error, client.ambiguous_status) = (Arc::default(), Arc::default());
     client
 }
 

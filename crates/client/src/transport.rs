@@ -22,7 +22,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -48,6 +48,8 @@ pub struct Client {
     has_response: Arc<AtomicBool>,
     /// Whether the last response was a 4xx that a proxy wrote, which a [`ClientError`] does not show.
     pub(super) has_proxy_error: Arc<AtomicBool>,
+    /// The status of the last response, if it was a 4xx that either a node or a proxy may have written. Otherwise 0.
+    pub(super) ambiguous_status: Arc<AtomicU16>,
     timeout: Duration,
 }
 
@@ -178,6 +180,7 @@ impl Client {
             connector: None,
             has_response: Arc::default(),
             has_proxy_error: Arc::default(),
+            ambiguous_status: Arc::default(),
             timeout,
         })
     }
@@ -285,6 +288,7 @@ impl Client {
                     }
                     Attempt::Refused(error) => {
                         self.has_proxy_error.store(false, Ordering::Relaxed);
+                        self.ambiguous_status.store(0, Ordering::Relaxed);
                         reasons.insert(position, error.to_string());
                         rejections.push(error);
                     }
@@ -367,8 +371,12 @@ impl Client {
             }
             Err(error) => return Attempt::Unknown(outbound::describe(error)),
         };
-        let is_proxy_error = status.is_client_error() && reason.is_none() && !is_node_error(&body);
-        self.has_proxy_error.store(is_proxy_error, Ordering::Relaxed);
+        let is_unmarked = status.is_client_error() && reason.is_none() && !is_native_error(&body);
+        let is_ambiguous = is_unmarked && resembles_node_error(&request.path, &body);
+        self.has_proxy_error
+            .store(is_unmarked && !is_ambiguous, Ordering::Relaxed);
+        let ambiguous_status = if is_ambiguous { status.as_u16() } else { 0 };
+        self.ambiguous_status.store(ambiguous_status, Ordering::Relaxed);
         let is_accepted = match request.accept {
             Accept::Served => false,
             Accept::ServedOrRateLimited => status == StatusCode::TOO_MANY_REQUESTS,
@@ -388,7 +396,10 @@ impl Client {
                 let reason = error_message(&body);
                 let is_unknown = reason.contains(UNKNOWN_OUTCOME)
                     || (request.repetition == Repetition::Harmful && is_gateway_error(status, &body));
-                (reason, is_unknown)
+                match body.starts_with(b"<") {
+                    true => (format!("{status}: {reason}"), is_unknown),
+                    false => (reason, is_unknown),
+                }
             }
         };
         if is_unknown {
@@ -481,9 +492,15 @@ fn is_gateway_error(status: StatusCode, body: &[u8]) -> bool {
         && !body.starts_with(br#"{"errors":"#)
 }
 
-/// Whether a body is an error of the native API or of Vault's.
-pub(super) fn is_node_error(body: &[u8]) -> bool {
-    body.starts_with(br#"{"errors":"#) || serde_json::from_slice::<ErrorBody>(body).is_ok()
+pub(super) fn is_native_error(body: &[u8]) -> bool {
+    serde_json::from_slice::<ErrorBody>(body).is_ok()
+}
+
+/// Whether an error without a reason code has the format of Vault's API, or the plain text of setec's. Gateways use both
+/// too. But old nodes send no reason code, and a proxy may remove it.
+fn resembles_node_error(path: &str, body: &[u8]) -> bool {
+    body.starts_with(br#"{"errors":"#)
+        || (path.starts_with("/api/") && body.first().is_some_and(u8::is_ascii_alphabetic))
 }
 
 pub(super) fn origin(address: &Url) -> &str {

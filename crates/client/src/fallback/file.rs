@@ -14,10 +14,12 @@ use std::{
     fs::{self, File},
     io::{self, ErrorKind, Read},
     os::unix::fs::MetadataExt,
+    path::Path,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 const FORMAT: u32 = 1;
+const AGE_FIRST_LINE: &[u8] = b"age-encryption.org/v1\n";
 const CONTENT_BYTES_MAX: usize = 64 << 20;
 /// Encryption adds far less than this.
 const FILE_BYTES_MAX: u64 = CONTENT_BYTES_MAX as u64 + (1 << 20);
@@ -101,6 +103,15 @@ impl FallbackFile {
             if key_file.is_ok_and(|key_file| (key_file.dev(), key_file.ino()) == (file.dev(), file.ino())) {
                 return invalid("is its own key file");
             }
+            match has_other_format(&settings.path) {
+                Ok(true) => {
+                    return invalid("exists and is not an age file; choose another path, or remove it");
+                }
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    return invalid(&format!("cannot be read: {error}"));
+                }
+                _ => {}
+            }
         }
         Ok(Self {
             settings: settings.clone(),
@@ -130,33 +141,60 @@ impl FallbackFile {
             return Ok(());
         }
         self.last_write = None;
+        let difference = match self.read() {
+            Ok(content) => content.scope.difference(&self.scope),
+            Err(_) => fs::metadata(&self.settings.path)
+                .is_ok_and(|file| file.len() > 0)
+                .then_some("key, or corrupt"),
+        };
+        let path = self.settings.path.display();
         let Err(reason) = self.write(snapshot) else {
             self.last_write = Some(versions);
-            return Ok(());
+            return difference.map_or(Ok(()), |part| {
+                Err(format!(
+                    "the fallback file {path} was for another {part}, and was replaced; give each application its own file"
+                ))
+            });
         };
         // Another instance of the program may have just written the same values.
         let is_current = self.load().is_ok_and(|stored| has_same_values(&stored, snapshot));
         let consequence = match is_current {
             true => "the previous file has the same values, and stays until it is too old".to_owned(),
             false => match self.remove() {
-                Ok(_) => "a start during an outage will fail".to_owned(),
+                Ok(true) => {
+                    "the previous file was deleted, and a start during an outage will fail".to_owned()
+                }
+                Ok(false) => "a start during an outage will fail".to_owned(),
                 Err(error) => {
                     format!("an outdated file cannot be deleted either, and may still be used: {error}")
                 }
             },
         };
-        let path = self.settings.path.display();
         Err(format!(
             "the fallback file {path} was not written, because {reason}; {consequence}"
         ))
     }
 
-    /// Deletes the file after a denial, and returns what to tell the user. `None` if there was no file.
+    /// Deletes the file after a denial, unless it is another caller's. Returns what to tell the user, if there was a file.
     pub fn delete(&mut self) -> Option<String> {
+        self.delete_unless_unrelated(false)
+    }
+
+    /// A denial that `is_about_selection` also keeps the caller's own file for another selection.
+    pub(super) fn delete_unless_unrelated(&mut self, is_about_selection: bool) -> Option<String> {
         self.last_write = None;
+        let path = self.settings.path.display();
+        if let Ok(Content { scope, .. }) = self.read()
+            && let Some(part) = scope.difference(&self.scope)
+            && (!scope.has_same_caller(&self.scope)
+                || (is_about_selection && !scope.has_same_selection(&self.scope)))
+        {
+            return Some(format!(
+                "the fallback file {path} was kept, because it is for another {part}"
+            ));
+        }
         // A writer that was killed may have left a complete copy.
         let _ = fs::remove_file(durable::temporary_path(&self.settings.path));
-        let path = self.settings.path.display();
         match self.remove() {
             Ok(false) => None,
             Ok(true) => Some(format!("the fallback file {path} was deleted")),
@@ -168,6 +206,15 @@ impl FallbackFile {
 
     /// Returns the file's values, or why they must not be used.
     pub(super) fn load(&self) -> Result<Snapshot, String> {
+        let Content { scope, snapshot, .. } = self.read()?;
+        if let Some(part) = scope.difference(&self.scope) {
+            return Err(format!("it is for another {part}"));
+        }
+        self.check_times(&snapshot)?;
+        Ok(snapshot)
+    }
+
+    fn read(&self) -> Result<Content<Snapshot>, String> {
         let mut bytes = Vec::new();
         let file = File::open(&self.settings.path);
         match file.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)) {
@@ -180,16 +227,9 @@ impl FallbackFile {
         let json = json.map_err(|_| "it is corrupt, or was encrypted with another key".to_owned())?;
         // The parser's error could quote a value.
         let content = serde_json::from_slice::<Content<Snapshot>>(&json).ok();
-        let content =
-            content.filter(|content| content.format == FORMAT && content.key_hash == self.key_hash());
-        let Some(Content { scope, snapshot, .. }) = content else {
-            return Err("another program or a newer release wrote it".to_owned());
-        };
-        if let Some(part) = scope.difference(&self.scope) {
-            return Err(format!("it is for another {part}"));
-        }
-        self.check_times(&snapshot)?;
-        Ok(snapshot)
+        content
+            .filter(|content| content.format == FORMAT && content.key_hash == self.key_hash())
+            .ok_or_else(|| "another program or a newer release wrote it".to_owned())
     }
 
     fn check_times(&self, snapshot: &Snapshot) -> Result<(), String> {
@@ -214,9 +254,15 @@ impl FallbackFile {
     }
 
     fn write(&self, snapshot: &Snapshot<&NamedValue>) -> Result<(), String> {
+        if has_other_format(&self.settings.path).unwrap_or(false) {
+            return Err("it exists and is not an age file".to_owned());
+        }
         for NamedValue { name, limits, .. } in snapshot.secrets.iter().copied() {
             match limits {
-                None => return Err("the node is too old to report expiry and read limits".to_owned()),
+                None => {
+                    let cause = "a node is too old, or a proxy blocks /conclave/v1/store/get";
+                    return Err(format!("expiry and read limits were not reported: {cause}"));
+                }
                 Some(limits) if limits.reads_left.is_some() => {
                     return Err(format!("{name:?} has a read limit"));
                 }
@@ -244,7 +290,7 @@ impl FallbackFile {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 return Ok(false);
             }
-            Ok(file) if file.len() == 0 => return Ok(false),
+            Ok(file) if file.len() == 0 || has_other_format(path).unwrap_or(false) => return Ok(false),
             _ => {}
         }
         match fs::remove_file(path) {
@@ -264,11 +310,25 @@ impl FallbackFile {
     }
 }
 
+/// Whether a file is neither empty nor in the age format. Such a file is never replaced or deleted.
+fn has_other_format(path: &Path) -> io::Result<bool> {
+    let mut start = Vec::new();
+    File::open(path)?
+        .take(AGE_FIRST_LINE.len() as u64)
+        .read_to_end(&mut start)?;
+    Ok(!start.is_empty() && start != AGE_FIRST_LINE)
+}
+
 fn has_same_values(stored: &Snapshot, fresh: &Snapshot<&NamedValue>) -> bool {
     stored.omissions == fresh.omissions
         && stored.secrets.len() == fresh.secrets.len()
         && stored.secrets.iter().zip(&fresh.secrets).all(|(stored, fresh)| {
-            stored.name == fresh.name && stored.limits == fresh.limits && stored.value.0 == fresh.value.0
+            // Limits that were not reported are those of the stored version, if it is the same one.
+            let has_same_limits = match fresh.limits {
+                Some(_) => stored.limits == fresh.limits,
+                None => stored.version == fresh.version,
+            };
+            stored.name == fresh.name && has_same_limits && stored.value.0 == fresh.value.0
         })
 }
 

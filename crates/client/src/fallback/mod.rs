@@ -9,6 +9,7 @@ mod scope;
 pub use file::{FallbackFile, Snapshot};
 
 use crate::{Client, ClientError, SettingsError};
+use conclave_vault_client::Phrase;
 use outage::ClusterState;
 use std::{
     path::{Path, PathBuf},
@@ -94,18 +95,21 @@ impl FallbackFile {
             Ok(values) => return Ok(Start::Fresh(values)),
             Err(error) => error,
         };
-        let state = match (client_error(&error), state) {
-            (None, _) => return Err((error, None)),
-            (Some(cause), _) if is_denial(client, cause) => ClusterState::Denying,
-            (Some(_), Some(state)) => state,
-            (Some(_), None) => outage::probe(client, timeout).await,
+        let Some(cause) = client_error(&error) else {
+            return Err((error, None));
         };
+        let state = self.state_after(client, cause, state).await;
         if state == ClusterState::Denying {
-            return Err((error, self.delete()));
+            let clause = self.delete_unless_unrelated(is_about_selection(cause));
+            return Err((error, clause));
         }
         self.load_during(state).map_err(|reason| {
             let path = self.settings.path.display();
-            let clause = format!("the fallback file {path} was not used, because {reason}");
+            let note = match client.has_proxy_error.load(Ordering::Relaxed) {
+                true => "that response came from a proxy, and not from a node; ",
+                false => "",
+            };
+            let clause = format!("{note}the fallback file {path} was not used, because {reason}");
             (error, Some(clause))
         })
     }
@@ -114,14 +118,34 @@ impl FallbackFile {
     pub async fn is_revoked_by(&self, client: &Client, error: &ClientError) -> bool {
         // While one node is down, the others' rejection of the client certificate is reported as unavailability.
         let may_hide_denial = client.tls.is_some() && matches!(error, ClientError::Unavailable(_));
-        is_denial(client, error)
-            || (may_hide_denial
-                && outage::probe(client, self.settings.timeout).await == ClusterState::Denying)
+        (is_denial(client, error) || may_hide_denial)
+            && self.state_after(client, error, None).await == ClusterState::Denying
+    }
+
+    /// Judges a failed request. `state` is the result of health checks that have been made already.
+    async fn state_after(
+        &self,
+        client: &Client,
+        error: &ClientError,
+        state: Option<ClusterState>,
+    ) -> ClusterState {
+        let may_be_denial = is_denial(client, error);
+        let ambiguous_status = client.ambiguous_status.load(Ordering::Relaxed);
+        let state = match state {
+            _ if may_be_denial && ambiguous_status == 0 => return ClusterState::Denying,
+            Some(state) => state,
+            None => outage::probe(client, self.settings.timeout).await,
+        };
+        // An ambiguous response is a denial, unless a proxy rejects the health checks in the same way.
+        match may_be_denial && state != ClusterState::Blocked(ambiguous_status) {
+            true => ClusterState::Denying,
+            false => state,
+        }
     }
 
     fn load_during<T>(&self, state: ClusterState) -> Result<Start<T>, String> {
         let reason = match state {
-            ClusterState::Unreachable => "no node can be reached",
+            ClusterState::Unreachable | ClusterState::Blocked(_) => "no node can be reached",
             ClusterState::NotReady => "no node is ready",
             ClusterState::Sealed if self.settings.is_used_when_sealed => "the nodes are sealed",
             ClusterState::Sealed => {
@@ -135,8 +159,18 @@ impl FallbackFile {
     }
 }
 
-/// Whether a node, and not a proxy, has rejected the caller or lacks what they asked for.
+/// Whether the caller was rejected or asked for something missing, and the response is not clearly a proxy's.
 fn is_denial(client: &Client, error: &ClientError) -> bool {
     matches!(error, ClientError::Denied(_) | ClientError::NotFound(_))
         && !client.has_proxy_error.load(Ordering::Relaxed)
+}
+
+/// Whether a denial concerns only what was selected, and not the caller's login, token or certificate.
+fn is_about_selection(denial: &ClientError) -> bool {
+    match denial {
+        ClientError::Denied(message) => {
+            Phrase::AccessDenied.is_in(message) && !Phrase::InvalidCredential.is_in(message)
+        }
+        error => matches!(error, ClientError::NotFound(_)),
+    }
 }

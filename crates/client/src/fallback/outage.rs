@@ -2,7 +2,7 @@
 //!
 //! A request's own error cannot: it comes only after the whole timeout, and is the same for sealed and untrusted nodes.
 
-use crate::{Client, connector::CaDownloadError, native::ROOT, transport::is_node_error};
+use crate::{Client, connector::CaDownloadError, native::ROOT, transport::is_native_error};
 use conclave_outbound as outbound;
 use conclave_proto::messages::{Health, HealthState};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
@@ -20,6 +20,8 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 pub(super) enum ClusterState {
     /// Nothing responds, or only a proxy.
     Unreachable,
+    /// A proxy rejects the check with this 4xx status.
+    Blocked(u16),
     /// A node has no quorum, has halted or is out of space.
     NotReady,
     Sealed,
@@ -96,7 +98,8 @@ async fn check(client: &Client, address: &Url, duration: Duration) -> ClusterSta
         Ok(_) if status.is_success() => ClusterState::Ready,
         Ok(_) => ClusterState::NotReady,
         // A node that rejects the check, for example for its host name, is no sign of an outage.
-        Err(_) if status.is_client_error() && is_node_error(&body) => ClusterState::Ready,
+        Err(_) if status.is_client_error() && is_native_error(&body) => ClusterState::Ready,
+        Err(_) if status.is_client_error() => ClusterState::Blocked(status.as_u16()),
         Err(_) => ClusterState::Unreachable,
     }
 }

@@ -41,6 +41,14 @@ impl Scope {
         })
     }
 
+    pub(super) fn has_same_caller(&self, other: &Self) -> bool {
+        self.caller == other.caller
+    }
+
+    pub(super) fn has_same_selection(&self, other: &Self) -> bool {
+        self.selection == other.selection
+    }
+
     /// The part in which the scopes differ. One common CA is enough, because a rotation adds and removes CAs.
     pub(super) fn difference(&self, other: &Self) -> Option<&'static str> {
         if self.cluster.is_disjoint(&other.cluster) {

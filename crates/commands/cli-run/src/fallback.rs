@@ -2,10 +2,10 @@
 
 use crate::{CliError, output::Format, selection::Selection, session::Session, units};
 use clap::Args;
-use conclave_client::{Client, ClientError, Fallback, FallbackFile, Snapshot, store::NamedValue};
+use conclave_client::{ClientError, Fallback, FallbackFile, Snapshot, store::NamedValue};
 use conclave_env::names::Objects;
 use serde_json::json;
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, mem, path::PathBuf, time::Duration};
 
 const MAX_AGE_MAX_S: u64 = 365 * 86_400;
 
@@ -47,6 +47,10 @@ pub(crate) struct RunFallback {
     format: Format,
     /// The last warning, which is not repeated until the file has been written.
     warning: Option<String>,
+    /// Whether a denial has been reported, and the file has not been written since.
+    is_revoked: bool,
+    /// Whether the last login was rejected. The old token may still read, but must not write the file again.
+    pub is_login_rejected: bool,
 }
 
 impl FallbackArgs {
@@ -78,6 +82,8 @@ impl FallbackArgs {
             path: settings.path,
             format,
             warning: None,
+            is_revoked: false,
+            is_login_rejected: false,
         }))
     }
 }
@@ -95,16 +101,23 @@ impl RunFallback {
     }
 
     pub(crate) fn save(&mut self, snapshot: &Snapshot<&NamedValue>) {
+        if self.is_login_rejected {
+            return;
+        }
         let warning = self.file.save(snapshot).err();
+        if warning.is_none() && mem::take(&mut self.is_revoked) {
+            let path = self.path.display();
+            self.format
+                .warn(&format!("the fallback file {path} was written again"));
+        }
         self.warn(warning);
     }
 
-    /// Deletes the file if a request of a watch was denied.
-    pub(crate) async fn handle_error(&mut self, client: &Client, error: &ClientError) {
-        if self.file.is_revoked_by(client, error).await
-            && let Some(warning) = self.file.delete()
-        {
-            self.warn(Some(warning));
+    /// Deletes the file after a request of a watch was denied.
+    pub(crate) fn delete(&mut self, denial: &ClientError) {
+        if let Some(clause) = self.file.delete() {
+            self.is_revoked = true;
+            self.warn(Some(format!("{denial}; {clause}")));
         }
     }
 

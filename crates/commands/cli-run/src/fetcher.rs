@@ -72,6 +72,22 @@ impl<'a> Fetcher<'a> {
         Ok(())
     }
 
+    /// Does [`Session::maintain`]. A rejected login deletes the fallback file.
+    pub(super) async fn maintain_session(&mut self) -> bool {
+        let has_new_token = self.session.maintain().await;
+        if let Some(fallback) = &mut self.fallback {
+            if has_new_token {
+                fallback.is_login_rejected = false;
+            } else if let Some(error) = self.session.take_login_error()
+                && fallback.file.is_revoked_by(self.session.client(), &error).await
+            {
+                fallback.is_login_rejected = true;
+                fallback.delete(&error);
+            }
+        }
+        has_new_token
+    }
+
     /// Logs in and reads the secrets, or during an outage takes all of them from the fallback file.
     pub(super) async fn start_with(
         &mut self,
@@ -92,7 +108,7 @@ impl<'a> Fetcher<'a> {
             }
             Err((mut error, clause)) => {
                 if let CliError::Client(cause) | CliError::Rejected(_, cause) = &mut error {
-                    *cause = self.explain(cause.clone()).await;
+                    *cause = self.explain(cause.clone().of_reading()).await;
                     if let Some(clause) = clause {
                         cause.append(&clause);
                     }
@@ -160,9 +176,13 @@ impl<'a> Fetcher<'a> {
         }
     }
 
+    /// Deletes the file after a denial. If the token has only expired, the next login decides.
     async fn handle_error(&mut self, error: &ClientError) {
-        if let Some(fallback) = &mut self.fallback {
-            fallback.handle_error(self.session.client(), error).await;
+        if let Some(fallback) = &mut self.fallback
+            && fallback.file.is_revoked_by(self.session.client(), error).await
+            && !self.session.is_token_expiry(error).await
+        {
+            fallback.delete(error);
         }
     }
 

@@ -28,6 +28,8 @@ const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const RENEWAL_PAUSE_AFTER_ERROR: Duration = Duration::from_secs(30);
 const LOGIN_PAUSE_MIN: Duration = Duration::from_secs(1);
 const LOGIN_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A TTL is reported in whole seconds, so a token may expire this much earlier.
+const TTL_PRECISION: Duration = Duration::from_secs(1);
 
 /// A client, and the state of its credential.
 pub(crate) struct Session<'a> {
@@ -70,6 +72,10 @@ struct RepeatedLogin {
     token: TemporaryToken,
     has_logged_in: bool,
     logged_in_at: Instant,
+    /// The token's earliest expiry. `None` if it does not expire.
+    expires_at: Option<SystemTime>,
+    /// Why the last repeated login failed, until [`Session::take_login_error`] has returned it.
+    error: Option<ClientError>,
     /// `None` while the token needs no replacement.
     next_login: Option<Deadline>,
     backoff: Backoff,
@@ -112,6 +118,8 @@ impl<'a> Session<'a> {
                 token,
                 has_logged_in: false,
                 logged_in_at: Instant::now(),
+                expires_at: None,
+                error: None,
                 next_login: None,
                 backoff: Backoff::new(LOGIN_PAUSE_MIN, LOGIN_PAUSE_MAX),
                 failure: None,
@@ -126,7 +134,7 @@ impl<'a> Session<'a> {
         if let Credential::Login(login) = &mut self.credential
             && !login.has_logged_in
         {
-            login.token = login.login.log_in().await?;
+            login.token = login.log_in().await?;
             (login.has_logged_in, login.logged_in_at) = (true, Instant::now());
             self.next_renewal = login.token.ttl.map(Deadline::of_renewal);
         }
@@ -282,6 +290,30 @@ impl<'a> Session<'a> {
         }
     }
 
+    pub(crate) fn take_login_error(&mut self) -> Option<ClientError> {
+        match &mut self.credential {
+            Credential::Given(_) => None,
+            Credential::Login(login) => login.error.take(),
+        }
+    }
+
+    /// Whether a request was denied because the TTL of an automatic login's token has passed. A token that is invalid
+    /// earlier was revoked.
+    pub(crate) async fn is_token_expiry(&self, error: &ClientError) -> bool {
+        let (Credential::Login(login), ClientError::Denied(denial)) = (&self.credential, error) else {
+            return false;
+        };
+        if login
+            .expires_at
+            .is_none_or(|expires_at| SystemTime::now() < expires_at)
+        {
+            return false;
+        }
+        // A token that expires during a request is denied as if it lacked a permission.
+        Phrase::InvalidCredential.is_in(denial)
+            || matches!(self.client().whoami().await, Err(ClientError::Denied(cause)) if Phrase::InvalidCredential.is_in(&cause))
+    }
+
     /// Revokes the token of an automatic login.
     pub(crate) async fn close(&self, format: Format) {
         for (_, token) in self.leases.iter().flat_map(|leases| &leases.replaced_tokens) {
@@ -299,6 +331,7 @@ impl<'a> Session<'a> {
     }
 
     async fn renew(&mut self) {
+        let sent_at = SystemTime::now();
         let ttl = match renew_token(self.client()).await {
             Ok(ttl) => ttl,
             Err(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_)) => {
@@ -328,6 +361,7 @@ impl<'a> Session<'a> {
             }
         }
         if let Credential::Login(login) = &mut self.credential {
+            login.expires_at = earliest_expiry(sent_at, ttl).or(login.expires_at);
             // A renewal that the maximum TTL cuts short is the sign to replace the token.
             match (ttl, mem::replace(&mut login.token.ttl, ttl)) {
                 (Some(ttl), Some(previous_ttl)) if !is_cut_short(ttl, previous_ttl) => {
@@ -376,6 +410,13 @@ impl GivenCredential<'_> {
 }
 
 impl RepeatedLogin {
+    async fn log_in(&mut self) -> Result<TemporaryToken, CliError> {
+        let sent_at = SystemTime::now();
+        let token = self.login.log_in().await?;
+        self.expires_at = earliest_expiry(sent_at, token.ttl);
+        Ok(token)
+    }
+
     /// Plans a login, unless one is planned. Tokens that become useless immediately are replaced more and more slowly.
     fn schedule(&mut self) {
         if self.next_login.is_none() {
@@ -397,7 +438,9 @@ impl RepeatedLogin {
 
     /// Logs in and returns the old token, or plans the next attempt.
     async fn replace_token(&mut self) -> Option<TemporaryToken> {
-        match self.login.log_in().await {
+        let result = self.log_in().await;
+        self.error = result.as_ref().err().and_then(CliError::client_error).cloned();
+        match result {
             Ok(token) => {
                 (self.logged_in_at, self.next_login) = (Instant::now(), None);
                 if self.failure.take().is_some() {
@@ -443,6 +486,11 @@ impl Deadline {
     pub(crate) fn has_passed(self) -> bool {
         self.remaining().is_zero()
     }
+}
+
+/// The earliest expiry of a token, if the request that returned its TTL was sent at this time.
+fn earliest_expiry(sent_at: SystemTime, ttl: Option<Duration>) -> Option<SystemTime> {
+    sent_at.checked_add(ttl?.saturating_sub(TTL_PRECISION))
 }
 
 /// Whether the maximum TTL has limited a renewal.

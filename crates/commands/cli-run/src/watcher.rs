@@ -122,7 +122,7 @@ impl<'a, 'session> Watcher<'a, 'session> {
     async fn maintain_during(&mut self, pause: Duration, current: &Values) -> Option<Values> {
         let end = self.pause_end.take().unwrap_or_else(|| Instant::now() + pause);
         loop {
-            let has_new_token = self.fetcher.session.maintain().await;
+            let has_new_token = self.fetcher.maintain_session().await;
             match self.renew(current).await {
                 Ok(None) => {}
                 Ok(values) => {

@@ -27,10 +27,7 @@ fn assert_all_unusable(cases: Vec<(Command, &str)>) {
         for (mut command, reason) in cases {
             scope.spawn(move || {
                 let error = assert_fails(&mut command, 6, &format!("was not used, because {reason}"));
-                assert!(
-                    error.contains("unavailable: ") || error.contains("unknown: "),
-                    "{error}"
-                );
+                assert!(error.contains("unavailable: "), "{error}");
             });
         }
     });
@@ -135,6 +132,39 @@ async fn the_age_program_decrypts_the_file_and_its_times_are_enforced() {
     assert_all_unusable(cases);
 }
 
+#[tokio::test]
+async fn a_denial_keeps_an_unrelated_file_and_replacing_one_warns() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    assert_eq!(printed(&mut run(&cluster, PREFIX, ONLINE)), "one");
+    let output = run(&cluster, APPROLE, ONLINE).output().expect("it runs");
+    assert_eq!(assert_succeeded("conclave", &output), "one");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        errors.contains("another role or client certificate, and was replaced"),
+        "{errors}"
+    );
+
+    let file = fs::read(file_path(&cluster)).expect("the file");
+    let (other_role, typo) = (
+        APPROLE.replace("web-id", "other-id"),
+        APPROLE.replace("app/", "app/x/"),
+    );
+    let kept = "was kept, because it is for another";
+    assert_fails(
+        &mut run(&cluster, &other_role, ONLINE),
+        4,
+        &format!("{kept} role"),
+    );
+    assert_fails(&mut run(&cluster, &typo, ONLINE), 3, &format!("{kept} selection"));
+    assert_eq!(fs::read(file_path(&cluster)).expect("the file"), file);
+
+    // A rejected login concerns all selections of the caller.
+    root.delete("auth/approle/role/web").await.expect(204);
+    assert_fails(&mut run(&cluster, &typo, ONLINE), 4, "was deleted");
+    assert!(!file_path(&cluster).exists());
+}
+
 /// Asserts that the program starts with this warning, and that no file is left.
 #[track_caller]
 fn assert_not_written(cluster: &TestCluster, values: &str, reason: &str) {
@@ -215,6 +245,7 @@ async fn a_key_is_read_however_it_was_saved() {
 fn incomplete_and_conflicting_options_are_rejected() {
     let cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
     fs::create_dir(cluster.path().join("directory")).expect("a directory");
+    fs::write(cluster.path().join("notes.txt"), "precious").expect("a file");
     for (options, cause) in [
         ("--fallback secrets.age".to_owned(), "--fallback-key-file"),
         (FILE.replace(" --fallback-max-age 1h", ""), "--fallback-max-age"),
@@ -227,6 +258,7 @@ fn incomplete_and_conflicting_options_are_rejected() {
         (format!("{FILE} --certificate pki/web"), "cannot be used with"),
         (FILE.replace("secrets.age", "./key"), "is its own key file"),
         (FILE.replace("secrets.age", "directory"), "is not a regular file"),
+        (FILE.replace("secrets.age", "notes.txt"), "is not an age file"),
     ] {
         assert_fails(
             &mut run_script(&cluster, &format!("{PREFIX} {options}"), "echo started"),

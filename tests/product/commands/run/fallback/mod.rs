@@ -81,6 +81,11 @@ async fn a_program_starts_while_the_nodes_are_frozen_or_stopped() {
     cluster.signal(0, Signal::STOP);
     let mut command = run(&cluster, APPROLE, timing);
     assert_eq!(printed_offline(&mut command, "no node can be reached"), "two");
+    assert_fails(
+        &mut run(&cluster, &APPROLE.replace("app/", "other/"), OFFLINE),
+        6,
+        "unavailable: ",
+    );
     cluster.kill(0).await;
     let mut portable = Command::new(laptop::client());
     portable.current_dir(cluster.path()).args(command.get_args());

@@ -1,14 +1,15 @@
 //! The nodes behind a proxy, whose own errors are not Conclave's.
 
 use super::{
-    APPROLE, OFFLINE, ONLINE, PREFIX, add_approle, assert_fails, cluster_with, file_path, printed,
-    printed_offline, rotate, run,
+    APPROLE, FILE, OFFLINE, ONLINE, PREFIX, add_approle, assert_fails, cluster_with, file_path, printed,
+    printed_offline, rotate, run, watch::watch_command,
 };
-use crate::commands::bridges::server::Port;
+use crate::commands::{bridges::server::Port, run::supervisor::Supervisor};
 use conclave_testkit::{TestCluster, vault::Vault};
 use http_body_util::Full;
 use hyper::{Request, Response, body::Bytes};
 use std::{
+    future::ready,
     process::Command,
     sync::{
         Arc,
@@ -18,6 +19,8 @@ use std::{
 use tokio::{sync::watch, task::JoinSet};
 
 const HEALTH: &str = "/conclave/v1/health";
+const HTML_PAGE: &str = "<html>An error of the proxy</html>";
+const GATEWAY_PAGE: &str = r#"{"errors":["blocked by gateway"]}"#;
 
 /// A proxy that terminates TLS.
 struct Proxy {
@@ -35,6 +38,18 @@ impl Proxy {
     where
         Decision: Future<Output = Option<u16>> + Send + 'static,
     {
+        Self::with_page(cluster, HTML_PAGE, rule)
+    }
+
+    /// With [`GATEWAY_PAGE`], it also removes the nodes' reason codes.
+    fn with_page<Decision>(
+        cluster: &TestCluster,
+        page: &'static str,
+        rule: impl Fn(&str, &str) -> Decision + Clone + Send + 'static,
+    ) -> Self
+    where
+        Decision: Future<Output = Option<u16>> + Send + 'static,
+    {
         let (port, http, node) = (Port::bind(), cluster.http(None), cluster.api(0));
         let address = format!("https://127.0.0.1:{}", port.number());
         let server = port.serve(cluster, move |request: Request<Bytes>| {
@@ -45,12 +60,14 @@ impl Proxy {
             let request = request.headers(head.headers).body(body);
             async move {
                 if let Some(status) = decision.await {
-                    let page = Full::from("<html>An error of the proxy</html>");
-                    return Response::builder().status(status).body(page).ok();
+                    return Response::builder().status(status).body(Full::from(page)).ok();
                 }
                 let upstream = request.send().await.ok()?;
                 let mut response = Response::builder().status(upstream.status());
                 *response.headers_mut()? = upstream.headers().clone();
+                if page == GATEWAY_PAGE {
+                    response.headers_mut()?.remove("conclave-reason");
+                }
                 response.body(Full::new(upstream.bytes().await.ok()?)).ok()
             }
         });
@@ -99,13 +116,18 @@ async fn a_proxy_that_blocks_a_request_to_ready_nodes_leaves_the_file_alone() {
     let root = add_approle(&cluster).await;
     let forwarding = Proxy::forwarding(&cluster);
     assert_eq!(printed(&mut forwarding.run(&cluster, APPROLE, ONLINE)), "one");
-    let blocking = Proxy::start(&cluster, |path, _| {
-        std::future::ready((path != HEALTH).then_some(403))
-    });
+    let blocking = Proxy::start(&cluster, |path, _| ready((path != HEALTH).then_some(403)));
     assert_fails(
         &mut blocking.run(&cluster, APPROLE, ONLINE),
         4,
-        "because a node is ready",
+        "came from a proxy, and not from a node; the fallback file secrets.age was not used, because a node is ready",
+    );
+    let failing = Proxy::start(&cluster, |path, _| ready((path != HEALTH).then_some(502)));
+    let timing = format!("{ONLINE} --timeout 3s");
+    assert_fails(
+        &mut failing.run(&cluster, APPROLE, &timing),
+        6,
+        "502 Bad Gateway: <html>",
     );
     assert!(file_path(&cluster).exists());
 
@@ -155,7 +177,7 @@ async fn an_outage_between_two_reads_mixes_no_values() {
     let has_read = is_down.clone();
     let proxy = Proxy::start(&cluster, move |path, body| {
         let is_first_read = path.ends_with("store/get") && body.contains("app/A");
-        std::future::ready(is_down.fetch_or(is_first_read, Ordering::SeqCst).then_some(502))
+        ready(is_down.fetch_or(is_first_read, Ordering::SeqCst).then_some(502))
     });
     let mut command = proxy.run(&cluster, options, "--fallback-timeout 3s --timeout 24h");
     assert_eq!(
@@ -163,4 +185,59 @@ async fn an_outage_between_two_reads_mixes_no_values() {
         "oldstored"
     );
     assert!(has_read.load(Ordering::SeqCst));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_error_in_the_format_of_a_node_is_a_denial_unless_the_health_check_gets_it_too() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    let forwarding = Proxy::with_page(&cluster, GATEWAY_PAGE, |_, _| ready(None));
+    assert_eq!(printed(&mut forwarding.run(&cluster, APPROLE, ONLINE)), "one");
+    let blocking = Proxy::with_page(&cluster, GATEWAY_PAGE, |_, _| ready(Some(403)));
+    let mut command = blocking.run(&cluster, APPROLE, "--fallback-timeout 5s");
+    assert_eq!(printed_offline(&mut command, "no node can be reached"), "one");
+
+    root.delete("auth/approle/role/web").await.expect(204);
+    assert_fails(&mut forwarding.run(&cluster, APPROLE, ONLINE), 4, "was deleted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxy_without_the_read_route_keeps_the_file_until_a_denial() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let (options, forwarding) = ("--env A=app/A", Proxy::forwarding(&cluster));
+    assert_eq!(printed(&mut forwarding.run(&cluster, options, ONLINE)), "one");
+    let proxy = Proxy::start(&cluster, |path, _| {
+        ready(path.ends_with("store/get").then_some(404))
+    });
+    assert_eq!(printed(&mut proxy.run(&cluster, options, ONLINE)), "one");
+    assert!(file_path(&cluster).exists());
+
+    cluster.client().delete("app/A").await.expect("a deletion");
+    assert_fails(&mut proxy.run(&cluster, options, ONLINE), 3, "was deleted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_token_keeps_the_file_until_a_login_is_rejected() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    let ttl = serde_json::json!({"token_ttl": "6s"});
+    root.post("auth/approle/role/web", ttl).await.expect(204);
+    let is_blocking = Arc::new(AtomicBool::new(false));
+    let blocks = is_blocking.clone();
+    let proxy = Proxy::start(&cluster, move |path, _| {
+        ready((path.starts_with("/v1/auth/") && blocks.load(Ordering::SeqCst)).then_some(403))
+    });
+    let mut command = watch_command(&cluster, &format!("{FILE} {ONLINE}"));
+    command.env("CONCLAVE_ADDRESSES", &proxy.address);
+    let supervisor = Supervisor::start(&cluster, command);
+    supervisor.wait_for("started one.").await;
+
+    is_blocking.store(true, Ordering::SeqCst);
+    supervisor.wait_for("current values: denied").await;
+    assert!(file_path(&cluster).exists(), "{}", supervisor.output());
+
+    root.delete("auth/approle/role/web").await.expect(204);
+    is_blocking.store(false, Ordering::SeqCst);
+    supervisor.wait_for("secrets.age was deleted").await;
+    assert!(!file_path(&cluster).exists());
 }

@@ -6,15 +6,19 @@ use super::{
 };
 use crate::commands::run::supervisor::{IDLE, Supervisor, WATCH};
 use conclave_testkit::{TIMEOUT, TestCluster, eventually, requests::audit};
-use std::fs;
+use serde_json::json;
+use std::{fs, process::Command};
 
 /// The requests of a watch must succeed on a busy host.
 const OFFLINE_FIRST: &str = "--fallback-timeout 1s";
 
-async fn watch(cluster: &TestCluster, options: &str) -> Supervisor {
+pub(super) fn watch_command(cluster: &TestCluster, options: &str) -> Command {
     let script = format!(r#"echo "started $A."; {IDLE}"#);
-    let command = run_script(cluster, &format!("{APPROLE} {WATCH} {options}"), &script);
-    let supervisor = Supervisor::start(cluster, command);
+    run_script(cluster, &format!("{APPROLE} {WATCH} {options}"), &script)
+}
+
+async fn watch(cluster: &TestCluster, options: &str) -> Supervisor {
+    let supervisor = Supervisor::start(cluster, watch_command(cluster, options));
     supervisor.wait_for("started one.").await;
     supervisor
 }
@@ -89,4 +93,41 @@ async fn a_rejected_login_after_an_offline_start_deletes_the_file() {
         .wait_for("the fallback file secrets.age was deleted")
         .await;
     assert!(!file_path(&cluster).exists());
+}
+
+#[tokio::test]
+async fn a_token_that_is_revoked_early_deletes_the_file_until_a_login_succeeds() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    let response = root.post("sys/leases/revoke-prefix/auth/approle/login", json!({}));
+    response.await.expect(204);
+    supervisor
+        .wait_for("; the fallback file secrets.age was deleted")
+        .await;
+    supervisor.wait_for("secrets.age was written again").await;
+    assert!(file_path(&cluster).exists());
+}
+
+#[tokio::test]
+async fn after_a_rejected_login_the_old_token_does_not_write_the_file() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    // The first renewal is cut short, which causes a login while the token is still valid.
+    let ttl = json!({"token_ttl": "10s", "token_max_ttl": "10s"});
+    root.post("auth/approle/role/web", ttl).await.expect(204);
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    fs::write(cluster.path().join("secret-id"), "revoked").expect("a file");
+    supervisor.wait_for("secrets.age was deleted").await;
+    supervisor.wait_for("current values: denied").await;
+    let output = supervisor.output();
+    assert!(
+        !output.contains("written again") && !file_path(&cluster).exists(),
+        "{output}"
+    );
+    let deletion = output.lines().find(|line| line.contains("was deleted"));
+    assert!(
+        deletion.is_some_and(|line| line.contains("the login at")),
+        "{output}"
+    );
 }
