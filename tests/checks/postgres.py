@@ -9,6 +9,11 @@ from .lab import Lab, free_port, tool
 
 # PostgreSQL does not run as root.
 USER_ID = os.getuid() or 65534
+# That user must still read its programs in root's cache.
+LAUNCHER = (
+    f"setpriv --reuid={USER_ID} --regid={USER_ID} --clear-groups --securebits=+no_setuid_fixup "
+    "--inh-caps=+dac_override --ambient-caps=+dac_override"
+).split()
 PASSWORD = "first-Password-1"
 
 
@@ -23,8 +28,8 @@ class Postgres:
         self.sql(f"CREATE ROLE conclave LOGIN SUPERUSER PASSWORD '{PASSWORD}'; CREATE ROLE app LOGIN")
 
     def run(self, program: str, *arguments: str) -> str:
-        command = [str(Path(tool("postgres")).with_name(program)), *arguments]
-        return subprocess.check_output(command, cwd=self.directory, env=self.lab.environment, user=USER_ID, text=True)
+        command = [*([] if os.getuid() else LAUNCHER), str(Path(tool("postgres")).with_name(program)), *arguments]
+        return subprocess.check_output(command, cwd=self.directory, env=self.lab.environment, text=True)
 
     def start(self) -> None:
         self.run("pg_ctl", "start", "-D", "data", "-l", "log", "-o", f"-F -h 127.0.0.1 -p {self.port} -k {self.directory}")

@@ -43,7 +43,8 @@ fn evaluate(responses: &[Result<AuditDeviceList, ClientError>], now_ms: u64) -> 
     let mut errors = responses.iter().filter_map(|response| response.as_ref().err());
     let unknown = errors.find(|error| !error.needs_newer_node()).map(|error| {
         let message = format!("the state of audit devices is unknown: {error}");
-        Finding::warn(Check::Audit, message, "It needs an unsealed node with a quorum.")
+        let advice = "It needs an unsealed node with a quorum, and room in the audit log.";
+        Finding::warn(Check::Audit, message, advice)
     });
     unknown.into_iter().collect()
 }

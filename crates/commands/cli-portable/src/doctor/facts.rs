@@ -3,6 +3,9 @@
 use crate::backup::BackupStatuses;
 use conclave_client::{Client, ClientError};
 use conclave_proto::{backups::BackupStatus, messages::Status, seal_slots::SealSlots};
+use std::time::Duration;
+
+const FULL_LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct ClusterFacts {
     /// The nodes that responded, in the order of their addresses.
@@ -31,9 +34,10 @@ impl ClusterFacts {
             .enumerate()
             .filter_map(|(position, response)| {
                 let health = backups.of_node(position).cloned().unwrap_or_default();
+                let status = response.ok()?;
                 Some(NodeFacts {
-                    client: client.at(position),
-                    status: response.ok()?,
+                    client: limit_retries(client.at(position), &status),
+                    status,
                     backups: health.status,
                     external_archive_ms: health.external_archive_ms,
                 })
@@ -50,5 +54,13 @@ impl ClusterFacts {
 
     pub(super) fn unsealed(&self) -> impl Iterator<Item = &NodeFacts> {
         self.nodes.iter().filter(|node| !node.status.sealed)
+    }
+}
+
+/// A node with a full audit log rejects audited reads, which the client would retry for its whole timeout.
+pub(super) fn limit_retries(client: Client, status: &Status) -> Client {
+    match status.audit_full_in_ms {
+        Some(0) => client.with_timeout(client.timeout().min(FULL_LOG_TIMEOUT)),
+        _ => client,
     }
 }

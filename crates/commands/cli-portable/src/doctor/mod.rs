@@ -46,7 +46,7 @@ use super::{
 };
 use clap::Args;
 use conclave_types::plural::counted;
-use facts::ClusterFacts;
+use facts::{ClusterFacts, limit_retries};
 use futures::future::join_all;
 use probe::Prober;
 use report::{Check, Finding, Report};
@@ -176,6 +176,10 @@ impl Doctor {
         if let Some(position) = probes.iter().position(|probe| probe.is_ready())
             && let Ok(client) = connection.client()
         {
+            let client = match facts.as_ref().and_then(|facts| facts.nodes.first()) {
+                Some(node) => limit_retries(client, &node.status),
+                None => client,
+            };
             mounts::check(&client.at(position), facts.is_some(), report).await;
         }
         nodes::check_time(&probes, facts.as_ref(), report).await;
