@@ -247,6 +247,13 @@ impl Connection {
         self.timeout.duration()
     }
 
+    /// The same connection with a timeout of at most `timeout_s`, for requests that are expected to fail.
+    pub fn with_timeout_of_at_most(&self, timeout_s: u64) -> Self {
+        let mut connection = self.clone();
+        connection.timeout.timeout_s = timeout_s.min(self.timeout.timeout_s);
+        connection
+    }
+
     /// The same connection with a timeout of at least `timeout_s`, for requests that are known to be slow.
     pub fn with_timeout_of_at_least(&self, timeout_s: u64) -> Self {
         let mut connection = self.clone();

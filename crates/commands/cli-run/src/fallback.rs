@@ -5,7 +5,7 @@ use clap::Args;
 use conclave_client::{ClientError, Fallback, FallbackFile, Snapshot, store::NamedValue};
 use conclave_env::names::Objects;
 use serde_json::json;
-use std::{collections::BTreeSet, mem, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, fs, mem, path::PathBuf, time::Duration};
 
 const MAX_AGE_MAX_S: u64 = 365 * 86_400;
 
@@ -49,8 +49,10 @@ pub(crate) struct RunFallback {
     warning: Option<String>,
     /// Whether a denial has been reported, and the file has not been written since.
     is_revoked: bool,
-    /// Whether the last login was rejected. The old token may still read, but must not write the file again.
-    pub is_login_rejected: bool,
+    /// Whether the last save left a file.
+    has_file: bool,
+    /// Whether a login was rejected, or may have been. The old token may still read, but must not write the file again.
+    pub needs_login: bool,
 }
 
 impl FallbackArgs {
@@ -83,7 +85,8 @@ impl FallbackArgs {
             format,
             warning: None,
             is_revoked: false,
-            is_login_rejected: false,
+            has_file: false,
+            needs_login: false,
         }))
     }
 }
@@ -101,10 +104,11 @@ impl RunFallback {
     }
 
     pub(crate) fn save(&mut self, snapshot: &Snapshot<&NamedValue>) {
-        if self.is_login_rejected {
+        if self.needs_login {
             return;
         }
         let warning = self.file.save(snapshot).err();
+        self.has_file = warning.is_none() || self.exists();
         if warning.is_none() && mem::take(&mut self.is_revoked) {
             let path = self.path.display();
             self.format
@@ -113,8 +117,30 @@ impl RunFallback {
         self.warn(warning);
     }
 
+    /// Whether the file has gone since the last save, as it does when another start is denied.
+    pub(crate) fn was_deleted_elsewhere(&self) -> bool {
+        self.has_file && !self.exists()
+    }
+
+    /// Stops writing the file until a login succeeds.
+    pub(crate) fn await_login(&mut self) {
+        // This also makes the next save write, even if no value has changed.
+        self.file.delete();
+        (self.has_file, self.is_revoked, self.needs_login) = (false, true, true);
+        let path = self.path.display();
+        self.warn(Some(format!(
+            "the fallback file {path} has gone, and is written again only after a new login"
+        )));
+    }
+
+    /// A file that cannot be removed is emptied.
+    fn exists(&self) -> bool {
+        fs::metadata(&self.path).is_ok_and(|file| file.len() > 0)
+    }
+
     /// Deletes the file after a request of a watch was denied.
     pub(crate) fn delete(&mut self, denial: &ClientError) {
+        self.has_file = false;
         if let Some(clause) = self.file.delete() {
             self.is_revoked = true;
             self.warn(Some(format!("{denial}; {clause}")));

@@ -77,11 +77,11 @@ impl<'a> Fetcher<'a> {
         let has_new_token = self.session.maintain().await;
         if let Some(fallback) = &mut self.fallback {
             if has_new_token {
-                fallback.is_login_rejected = false;
+                fallback.needs_login = false;
             } else if let Some(error) = self.session.take_login_error()
                 && fallback.file.is_revoked_by(self.session.client(), &error).await
             {
-                fallback.is_login_rejected = true;
+                fallback.needs_login = true;
                 fallback.delete(&error);
             }
         }
@@ -169,6 +169,10 @@ impl<'a> Fetcher<'a> {
 
     fn save_fallback(&mut self) {
         if let Some(fallback) = &mut self.fallback {
+            // A token outlives its role, so only a login shows whether another start's denial applies here too.
+            if fallback.was_deleted_elsewhere() && self.session.repeat_login() {
+                fallback.await_login();
+            }
             let mut snapshot = Snapshot::new(self.secrets.values().collect());
             snapshot.omissions.clone_from(&self.omissions);
             snapshot.mounts.clone_from(&self.selection.stores.qualified);

@@ -290,6 +290,14 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Plans another login. Returns whether there is one to repeat.
+    pub(crate) fn repeat_login(&mut self) -> bool {
+        if let Credential::Login(login) = &mut self.credential {
+            login.schedule();
+        }
+        self.logs_in()
+    }
+
     pub(crate) fn take_login_error(&mut self) -> Option<ClientError> {
         match &mut self.credential {
             Credential::Given(_) => None,

@@ -68,7 +68,7 @@ async fn traces_variables_fields_and_keys_are_hidden() {
 async fn the_quoting_of_shells_is_hidden() {
     let cluster = cluster_with(&[
         ("app/SECRET_A", r#"hidden $`\" it's hidden'"#),
-        ("app/SECRET_B", "hidden ä\t'hidden"),
+        ("app/SECRET_B", "hidden ä\t\u{2028}'hidden"),
     ])
     .await;
     let script = r#"

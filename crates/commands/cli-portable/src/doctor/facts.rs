@@ -3,9 +3,9 @@
 use crate::backup::BackupStatuses;
 use conclave_client::{Client, ClientError};
 use conclave_proto::{backups::BackupStatus, messages::Status, seal_slots::SealSlots};
-use std::time::Duration;
 
-const FULL_LOG_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node with a full audit log rejects audited reads, which the client would retry for its whole timeout.
+pub(super) const FULL_LOG_TIMEOUT_S: u64 = 2;
 
 pub(super) struct ClusterFacts {
     /// The nodes that responded, in the order of their addresses.
@@ -34,10 +34,9 @@ impl ClusterFacts {
             .enumerate()
             .filter_map(|(position, response)| {
                 let health = backups.of_node(position).cloned().unwrap_or_default();
-                let status = response.ok()?;
                 Some(NodeFacts {
-                    client: limit_retries(client.at(position), &status),
-                    status,
+                    client: client.at(position),
+                    status: response.ok()?,
                     backups: health.status,
                     external_archive_ms: health.external_archive_ms,
                 })
@@ -52,15 +51,12 @@ impl ClusterFacts {
         self.nodes.iter().find(|node| node.status.node_name == name)
     }
 
+    pub(super) fn is_audit_log_full(&self) -> bool {
+        let mut nodes = self.nodes.iter();
+        nodes.any(|node| node.status.audit_full_in_ms == Some(0))
+    }
+
     pub(super) fn unsealed(&self) -> impl Iterator<Item = &NodeFacts> {
         self.nodes.iter().filter(|node| !node.status.sealed)
-    }
-}
-
-/// A node with a full audit log rejects audited reads, which the client would retry for its whole timeout.
-pub(super) fn limit_retries(client: Client, status: &Status) -> Client {
-    match status.audit_full_in_ms {
-        Some(0) => client.with_timeout(client.timeout().min(FULL_LOG_TIMEOUT)),
-        _ => client,
     }
 }

@@ -46,7 +46,7 @@ use super::{
 };
 use clap::Args;
 use conclave_types::plural::counted;
-use facts::{ClusterFacts, limit_retries};
+use facts::{ClusterFacts, FULL_LOG_TIMEOUT_S};
 use futures::future::join_all;
 use probe::Prober;
 use report::{Check, Finding, Report};
@@ -94,14 +94,12 @@ impl Doctor {
         if let Some(facts) = &facts {
             engine_keys::check(facts, &mut report).await;
             external_effects::check(facts, &mut report).await;
-            Box::pin(public_address::check(
-                facts,
-                &self.connection,
-                format,
-                &mut report,
-            ))
-            .await;
-            Box::pin(logins::check(facts, &self.connection, format, &mut report)).await;
+            let connection = match facts.is_audit_log_full() {
+                true => self.connection.with_timeout_of_at_most(FULL_LOG_TIMEOUT_S),
+                false => self.connection.clone(),
+            };
+            Box::pin(public_address::check(facts, &connection, format, &mut report)).await;
+            Box::pin(logins::check(facts, &connection, format, &mut report)).await;
         }
         drop(progress);
         if let Some(mut facts) = facts {
@@ -176,10 +174,6 @@ impl Doctor {
         if let Some(position) = probes.iter().position(|probe| probe.is_ready())
             && let Ok(client) = connection.client()
         {
-            let client = match facts.as_ref().and_then(|facts| facts.nodes.first()) {
-                Some(node) => limit_retries(client, &node.status),
-                None => client,
-            };
             mounts::check(&client.at(position), facts.is_some(), report).await;
         }
         nodes::check_time(&probes, facts.as_ref(), report).await;

@@ -141,14 +141,28 @@ fn backslash_escaped(bytes: &[u8], escaped_bytes: &str) -> Form {
 /// The content of bash's `$'…'`. Without a UTF-8 locale, it has only ASCII.
 fn dollar_quoted(bytes: &[u8], is_ascii_only: bool) -> Form {
     let mut form = Zeroizing::new(Vec::with_capacity(bytes.len() * 4));
-    for &byte in bytes {
-        match byte {
-            b'\\' | b'\'' | b'\t' | b'\n' | b'\r' => form.extend(byte.escape_ascii()),
-            _ if byte.is_ascii_control() || (is_ascii_only && !byte.is_ascii()) => {
-                form.extend(format!("\\{byte:03o}").bytes());
+    let octal = |byte: &u8| {
+        [
+            b'\\',
+            b'0' + (byte >> 6),
+            b'0' + (byte >> 3 & 7),
+            b'0' + (byte & 7),
+        ]
+    };
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            let mut buffer = [0; 4];
+            let encoded = character.encode_utf8(&mut buffer).as_bytes();
+            let is_unprintable = character.is_control() || "\u{2028}\u{2029}".contains(character);
+            match character {
+                '\\' | '\'' | '\t' | '\n' | '\r' => form.extend(encoded.escape_ascii()),
+                _ if is_unprintable || (is_ascii_only && !character.is_ascii()) => {
+                    form.extend(encoded.iter().flat_map(octal));
+                }
+                _ => form.extend_from_slice(encoded),
             }
-            _ => form.push(byte),
         }
+        form.extend(chunk.invalid().iter().flat_map(octal));
     }
     form
 }

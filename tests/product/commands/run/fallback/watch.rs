@@ -1,8 +1,8 @@
 //! `--fallback` with `--watch`.
 
 use super::{
-    APPROLE, FILE, ONLINE, add_approle, cluster_with, file_path, printed, printed_offline, rotate, run,
-    run_script,
+    APPROLE, FILE, ONLINE, add_approle, assert_fails, cluster_with, file_path, printed, printed_offline,
+    rotate, run, run_script,
 };
 use crate::commands::run::supervisor::{IDLE, Supervisor, WATCH};
 use conclave_testkit::{TIMEOUT, TestCluster, eventually, requests::audit};
@@ -130,4 +130,20 @@ async fn after_a_rejected_login_the_old_token_does_not_write_the_file() {
         deletion.is_some_and(|line| line.contains("the login at")),
         "{output}"
     );
+}
+
+#[tokio::test]
+async fn a_file_that_another_start_deleted_returns_only_after_a_login() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = add_approle(&cluster).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    fs::remove_file(file_path(&cluster)).expect("the file exists");
+    supervisor.wait_for("secrets.age was written again").await;
+
+    // The watch's token outlives the role.
+    root.delete("auth/approle/role/web").await.expect(204);
+    assert_fails(&mut run(&cluster, APPROLE, ONLINE), 4, "secrets.age was deleted");
+    rotate(&cluster, "app/A", "two").await;
+    supervisor.wait_for("started two.").await;
+    assert!(!file_path(&cluster).exists(), "{}", supervisor.output());
 }
