@@ -175,6 +175,8 @@ test("edits outlast a search and the session, and leaving asks first", async ({ 
   await page.getByRole("table", { name: "Matches" }).getByRole("cell").nth(1).click();
   await confirmDialog(page, "Cancel");
   await page.getByRole("searchbox").clear();
+  // The address follows the search after a pause, and the next login returns to it.
+  await expect(page).toHaveURL(/kept\/$/);
   await expect(field(page, "Value of a")).toHaveValue("my-draft");
 
   await cluster.vault("auth/token/revoke-accessor", { accessor: user.accessor });
