@@ -237,7 +237,11 @@ impl DatabaseServer {
 
     /// Whether a login succeeds. Panics if the server is down.
     pub async fn accepts(&self, user: &str, password: &str) -> bool {
-        self.try_login(user, password).await.expect("the server responds")
+        match self.try_login(user, password).await {
+            // It logged in just before a node ended the user's sessions.
+            Err(error) if error.contains("terminating connection due to administrator command") => true,
+            result => result.expect("the server responds"),
+        }
     }
 
     pub async fn try_login(&self, user: &str, password: &str) -> Result<bool, String> {
