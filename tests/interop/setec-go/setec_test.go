@@ -183,10 +183,23 @@ func TestKeyring(t *testing.T) {
 // The Rust test has given both secrets the versions "one" and "two", and made the first one unreadable.
 func TestKeyringWithUnreadableVersions(t *testing.T) {
 	c := client(t)
-	keyring, err := c.GetKeyring(t.Context(), "soft-deleted")
+	for _, name := range []string{"soft-deleted", "disabled"} {
+		keyring, err := c.GetKeyring(t.Context(), name)
+		check(t, err)
+		mustHold(t, keyring, 2, "", "two")
+	}
+}
+
+// Each version of this secret can be read once, and the Rust test has read the first.
+func TestKeyringWithReadLimits(t *testing.T) {
+	ctx, c := t.Context(), client(t)
+	name := strings.TrimSuffix(prefix(), "/") + "-once"
+	keyring, err := c.GetKeyring(ctx, name)
 	check(t, err)
+	check(t, keyring.Update(ctx))
 	mustHold(t, keyring, 2, "", "two")
-	_, err = c.GetKeyring(t.Context(), "disabled")
+	// The active version is used up now.
+	_, err = c.GetKeyring(ctx, name)
 	mustBe(t, err, api.ErrNotFound)
 }
 

@@ -28,8 +28,16 @@ async fn the_upstream_client_works() {
             _ => scaleway.delete(&version).await.expect(204),
         };
     }
+    // Only the Go client's `info` leaves out a disabled version.
+    let info = cluster.client().info("disabled").await.expect("its metadata");
+    assert_eq!(info.versions, [1, 2]);
     // Test against every node, including the leader.
     for node in 0..cluster.len() {
+        let once = json!({"ephemeral_policy": {"expires_once_accessed": true, "action": "disable"}});
+        let secret = scaleway.create(&format!("node-{node}-once"), once).await;
+        scaleway.add(id(&secret), b"one").await;
+        scaleway.add(id(&secret), b"two").await;
+        scaleway.data(id(&secret), "1").await;
         let mut environment = cluster.command();
         environment
             .env("CONCLAVE_ADDRESSES", cluster.api(node))

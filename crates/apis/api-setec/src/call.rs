@@ -25,6 +25,8 @@ pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) credential: Credential,
+    /// Whether the request has Go's default `User-Agent`, as those of setec's own client do.
+    pub(super) is_go_client: bool,
     body: Zeroizing<Vec<u8>>,
 }
 
@@ -49,11 +51,14 @@ impl FromRequest<Arc<AppState>> for Call {
             let caller = admission::admit(app, &parts, ApiKind::Setec, action).await?;
             (caller, Credential::default())
         };
+        let user_agent = parts.headers.get(header::USER_AGENT);
+        let is_go_client = user_agent.is_some_and(|value| value.as_bytes().starts_with(b"Go-http-client/"));
         Ok(Self {
             body: body::read(app, request_context).await?,
             app: app.clone(),
             caller,
             credential,
+            is_go_client,
         })
     }
 }

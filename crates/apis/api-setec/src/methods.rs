@@ -46,7 +46,11 @@ pub(super) async fn info(call: Call) -> HandlerResult {
     let caller = call.caller_for(&name, SecretAccess::ReadMetadata).await?;
     let deadline = call.app.deadline();
     let info = call.app.operations.info(&caller, &name, deadline).await?;
-    Ok(responses::info(&info))
+    // Released clients and scripts rely on seeing disabled versions.
+    Ok(match call.is_go_client {
+        true => responses::keyring_info(&info),
+        false => responses::info(&info),
+    })
 }
 
 pub(super) async fn put(call: Call) -> HandlerResult {

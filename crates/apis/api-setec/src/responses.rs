@@ -3,7 +3,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_api::ApiResponse;
-use conclave_cluster::model::Version;
+use conclave_cluster::model::{Version, VersionState};
 use conclave_service::operations::{ListedSecret, SecretInfo, SecretValue};
 use hyper::StatusCode;
 use serde::Serialize;
@@ -25,6 +25,19 @@ pub(super) fn value(value: &SecretValue) -> ApiResponse {
 /// A secret's metadata.
 pub(super) fn info(info: &SecretInfo) -> ApiResponse {
     let view = to_info(info.name.name.as_str(), info.held_versions(), info.active);
+    ApiResponse::json(StatusCode::OK, &view)
+}
+
+/// A secret's metadata for the Go client, whose keyring reads every listed version and fails if one is unreadable.
+///
+/// A disabled active version stays listed: a keyring without it would panic in `Active`, which is worse than that error.
+pub(super) fn keyring_info(info: &SecretInfo) -> ApiResponse {
+    let versions = info
+        .versions
+        .iter()
+        .filter(|view| view.state == VersionState::Enabled || info.active == Some(view.version))
+        .map(|view| view.version);
+    let view = to_info(info.name.name.as_str(), versions, info.active);
     ApiResponse::json(StatusCode::OK, &view)
 }
 
@@ -71,10 +84,7 @@ fn write_value(value: &[u8], version: Version) -> ApiResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_cluster::{
-        command::VersionView,
-        model::{EndAction, VersionState},
-    };
+    use conclave_cluster::{command::VersionView, model::EndAction};
     use conclave_service::operations::VersionRanges;
     use conclave_types::name::FullName;
     use proptest::prelude::*;
@@ -133,6 +143,24 @@ mod tests {
                 versions: VersionRanges::default(),
             }])),
             r#"[{"Name":"a\"<é","Versions":[],"ActiveVersion":0}]"#
+        );
+    }
+
+    #[test]
+    fn a_keyring_gets_the_readable_versions_and_the_active_one() {
+        let states = [
+            VersionState::Enabled,
+            VersionState::Disabled,
+            VersionState::Deleted { until_ms: None },
+            VersionState::Disabled,
+        ];
+        assert_eq!(
+            text(&keyring_info(&secret(&states, Some(1)))),
+            r#"{"Name":"a\"<é","Versions":[1],"ActiveVersion":1}"#
+        );
+        assert_eq!(
+            text(&keyring_info(&secret(&states, Some(4)))),
+            r#"{"Name":"a\"<é","Versions":[1,4],"ActiveVersion":4}"#
         );
     }
 
