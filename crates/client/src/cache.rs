@@ -270,9 +270,8 @@ impl Poller {
 /// A client that shares only the connections. It starts at a random node, so that many hosts spread their polls.
 fn polling_client(client: &Client) -> Client {
     let position = RandomState::new().hash_one(0_u8) as usize % client.addresses.len();
-    let mut client = client.clone();
+    let mut client = client.with_own_responder();
     client.preferred_index = Arc::new(AtomicUsize::new(position));
-    (client.has_proxy_error, client.ambiguous_status) = (Arc::default(), Arc::default());
     client
 }
 

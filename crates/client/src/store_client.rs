@@ -1,6 +1,6 @@
 //! Reads and writes the secrets of any KV mount, through the native API's `store/` routes.
 
-use super::{Client, ClientError, Repetition};
+use super::{Client, ClientError, Repetition, transport::Responder};
 use bytes::Bytes;
 use conclave_proto::{
     browse::SecretPermissions,
@@ -538,26 +538,35 @@ impl StoreClient {
             .into_iter()
             .map(|secret| self.get_one_through_setec(secret))
             .collect();
-        let values: Vec<Option<NamedValue>> = stream::iter(reads)
+        let values: Result<Vec<Option<NamedValue>>, (ClientError, Responder)> = stream::iter(reads)
             .buffered(SETEC_READS_MAX)
             .boxed()
             .try_collect()
-            .await?;
+            .await;
+        let values = values.map_err(|(error, responder)| {
+            self.client.set_responder(responder);
+            error
+        })?;
         Ok(values.into_iter().flatten().collect())
     }
 
-    async fn get_one_through_setec(&self, secret: SecretSelector) -> Result<Option<NamedValue>, ClientError> {
-        let name = secret.name;
+    /// These reads are concurrent, so an error comes with its own responder.
+    async fn get_one_through_setec(
+        &self,
+        secret: SecretSelector,
+    ) -> Result<Option<NamedValue>, (ClientError, Responder)> {
+        let (client, name) = (self.client.with_own_responder(), secret.name);
         let secret_value = match secret.unless_version {
-            Some(version) => self.client.get_if_changed(&name, version).await,
-            None => self.client.get(&name, secret.version).await.map(Some),
+            Some(version) => client.get_if_changed(&name, version).await,
+            None => client.get(&name, secret.version).await.map(Some),
         };
         let secret_value = secret_value.map_err(|error| match error {
             ClientError::NotFound(reason) => ClientError::NotFound(format!("{reason}: {name:?}")),
             ClientError::Denied(reason) => ClientError::Denied(format!("{reason}: {name:?}")),
             error => error,
-        })?;
+        });
         Ok(secret_value
+            .map_err(|error| (error, client.responder()))?
             .map(|secret_value| NamedValue::new(name, secret_value.version, secret_value.value.into())))
     }
 

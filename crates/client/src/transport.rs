@@ -21,8 +21,8 @@ use rustls::ClientConfig;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -46,11 +46,20 @@ pub struct Client {
     pub(super) connector: Option<Arc<Connector>>,
     /// Whether any node has responded since the client certificate was last rejected.
     has_response: Arc<AtomicBool>,
-    /// Whether the last response was a 4xx that a proxy wrote, which a [`ClientError`] does not show.
-    pub(super) has_proxy_error: Arc<AtomicBool>,
-    /// The status of the last response, if it was a 4xx that either a node or a proxy may have written. Otherwise 0.
-    pub(super) ambiguous_status: Arc<AtomicU16>,
+    /// Who wrote the last response, for which a [`ClientError`] has no room. Clones share it, so a concurrent request whose
+    /// error a fallback judges needs [`Self::with_own_responder`].
+    responder: Arc<Mutex<Responder>>,
     timeout: Duration,
+}
+
+/// Who wrote a response with a 4xx status. Any other response counts as a node's.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Responder {
+    #[default]
+    Node,
+    Proxy,
+    /// Either may have written the response with this status.
+    Ambiguous(u16),
 }
 
 /// The HTTP client. Every request starts here, so that none is sent without the token.
@@ -132,7 +141,7 @@ enum Attempt {
     /// The request was sent, and may have been executed.
     Unknown(String),
     /// The node rejected the client certificate, so the request was not executed.
-    Refused(ClientError),
+    Refused(String),
 }
 
 impl Client {
@@ -179,8 +188,7 @@ impl Client {
             trust: None,
             connector: None,
             has_response: Arc::default(),
-            has_proxy_error: Arc::default(),
-            ambiguous_status: Arc::default(),
+            responder: Arc::default(),
             timeout,
         })
     }
@@ -246,6 +254,23 @@ impl Client {
         Ok(client)
     }
 
+    /// Returns a clone whose [`Self::responder`] is independent of this client's.
+    pub(super) fn with_own_responder(&self) -> Self {
+        Self {
+            responder: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Who wrote the last response.
+    pub(super) fn responder(&self) -> Responder {
+        *self.responder.lock().expect("no holder of the lock panics")
+    }
+
+    pub(super) fn set_responder(&self, responder: Responder) {
+        *self.responder.lock().expect("no holder of the lock panics") = responder;
+    }
+
     /// Sends a request to the nodes in turn until one responds or the timeout passes.
     pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let deadline = Instant::now() + self.timeout;
@@ -286,11 +311,11 @@ impl Client {
                         reasons.insert(position, format!("{}: {reason}", origin(address)));
                         misconfigured_count += 1;
                     }
-                    Attempt::Refused(error) => {
-                        self.has_proxy_error.store(false, Ordering::Relaxed);
-                        self.ambiguous_status.store(0, Ordering::Relaxed);
-                        reasons.insert(position, error.to_string());
-                        rejections.push(error);
+                    Attempt::Refused(reason) => {
+                        self.set_responder(Responder::Node);
+                        let reason = format!("{}: {reason}", origin(address));
+                        reasons.insert(position, reason.clone());
+                        rejections.push(reason);
                     }
                     Attempt::Unknown(reason) => {
                         let reason = format!("{}: {reason}", origin(address));
@@ -304,12 +329,12 @@ impl Client {
                 }
             }
             if rejections.len() == self.addresses.len()
-                && let Some(error) = rejections.into_iter().next()
+                && let Some(reason) = rejections.into_iter().next()
             {
                 return Err(if perhaps_done {
-                    ClientError::OutcomeUnknown(error.to_string())
+                    ClientError::OutcomeUnknown(reason)
                 } else {
-                    error
+                    ClientError::Denied(reason)
                 });
             }
             if misconfigured_count == self.addresses.len() || Instant::now() + wait >= deadline {
@@ -372,11 +397,11 @@ impl Client {
             Err(error) => return Attempt::Unknown(outbound::describe(error)),
         };
         let is_unmarked = status.is_client_error() && reason.is_none() && !is_native_error(&body);
-        let is_ambiguous = is_unmarked && resembles_node_error(&request.path, &body);
-        self.has_proxy_error
-            .store(is_unmarked && !is_ambiguous, Ordering::Relaxed);
-        let ambiguous_status = if is_ambiguous { status.as_u16() } else { 0 };
-        self.ambiguous_status.store(ambiguous_status, Ordering::Relaxed);
+        self.set_responder(match is_unmarked {
+            true if resembles_node_error(&request.path, &body) => Responder::Ambiguous(status.as_u16()),
+            true => Responder::Proxy,
+            false => Responder::Node,
+        });
         let is_accepted = match request.accept {
             Accept::Served => false,
             Accept::ServedOrRateLimited => status == StatusCode::TOO_MANY_REQUESTS,
@@ -417,7 +442,7 @@ impl Client {
                 self.has_response.store(false, Ordering::Relaxed);
                 Attempt::Unknown(reason)
             }
-            Some(reason) => Attempt::Refused(ClientError::Denied(format!("{}: {reason}", origin(address)))),
+            Some(reason) => Attempt::Refused(reason),
             None if error.is_connect() || error.is_builder() => self.not_sent(self.explain(address, error)),
             None => Attempt::Unknown(self.explain(address, error).reason),
         }

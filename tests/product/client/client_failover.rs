@@ -256,6 +256,20 @@ async fn a_certificate_error_is_final_only_if_every_node_rejects_it() {
     }
 }
 
+#[tokio::test]
+async fn a_rejected_certificate_is_a_plain_reason_while_another_node_is_down() {
+    let world = MockCluster::new();
+    let refusing = world.node_with_other_client_ca().await;
+    let client = world.client_with_certificate(&[refusing.address, world.unused_address().await]);
+    let client = client.with_timeout(Duration::from_secs(3));
+    let error = client.get("a", None).await.err();
+    assert!(
+        matches!(&error, Some(ClientError::Unavailable(reasons))
+            if reasons.contains("the client certificate") && !reasons.contains("denied: ")),
+        "{error:?}"
+    );
+}
+
 /// A CA, and a factory of mock nodes with its certificates.
 struct MockCluster {
     folder: tempfile::TempDir,

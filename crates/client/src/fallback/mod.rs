@@ -8,13 +8,12 @@ mod scope;
 
 pub use file::{FallbackFile, Snapshot};
 
-use crate::{Client, ClientError, SettingsError};
+use crate::{Client, ClientError, SettingsError, transport::Responder};
 use conclave_vault_client::Phrase;
 use outage::ClusterState;
 use std::{
     path::{Path, PathBuf},
     pin::pin,
-    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -105,9 +104,9 @@ impl FallbackFile {
         }
         self.load_during(state).map_err(|reason| {
             let path = self.settings.path.display();
-            let note = match client.has_proxy_error.load(Ordering::Relaxed) {
-                true => "that response came from a proxy, and not from a node; ",
-                false => "",
+            let note = match client.responder() {
+                Responder::Proxy => "that response came from a proxy, and not from a node; ",
+                Responder::Node | Responder::Ambiguous(_) => "",
             };
             let clause = format!("{note}the fallback file {path} was not used, because {reason}");
             (error, Some(clause))
@@ -129,17 +128,19 @@ impl FallbackFile {
         error: &ClientError,
         state: Option<ClusterState>,
     ) -> ClusterState {
-        let may_be_denial = is_denial(client, error);
-        let ambiguous_status = client.ambiguous_status.load(Ordering::Relaxed);
+        let ambiguous_status = match (is_denial(client, error), client.responder()) {
+            (true, Responder::Ambiguous(status)) => Some(status),
+            (true, _) => return ClusterState::Denying,
+            (false, _) => None,
+        };
         let state = match state {
-            _ if may_be_denial && ambiguous_status == 0 => return ClusterState::Denying,
             Some(state) => state,
             None => outage::probe(client, self.settings.timeout).await,
         };
         // An ambiguous response is a denial, unless a proxy rejects the health checks in the same way.
-        match may_be_denial && state != ClusterState::Blocked(ambiguous_status) {
-            true => ClusterState::Denying,
-            false => state,
+        match ambiguous_status {
+            Some(status) if state != ClusterState::Blocked(status) => ClusterState::Denying,
+            _ => state,
         }
     }
 
@@ -162,7 +163,7 @@ impl FallbackFile {
 /// Whether the caller was rejected or asked for something missing, and the response is not clearly a proxy's.
 fn is_denial(client: &Client, error: &ClientError) -> bool {
     matches!(error, ClientError::Denied(_) | ClientError::NotFound(_))
-        && !client.has_proxy_error.load(Ordering::Relaxed)
+        && client.responder() != Responder::Proxy
 }
 
 /// Whether a denial concerns only what was selected, and not the caller's login, token or certificate.

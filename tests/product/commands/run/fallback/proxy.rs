@@ -217,6 +217,33 @@ async fn a_proxy_without_the_read_route_keeps_the_file_until_a_denial() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_concurrent_read_does_not_turn_the_error_of_a_proxy_into_a_denial() {
+    let cluster = cluster_with(&[("app/A", "one"), ("app/B", "two")]).await;
+    let (options, forwarding) = ("--env A=app/A --env B=app/B", Proxy::forwarding(&cluster));
+    assert_eq!(printed(&mut forwarding.run(&cluster, options, ONLINE)), "onetwo");
+    // Without the read route, both go through setec's API. The node's response for `A` is the last one.
+    let has_blocked = watch::Sender::new(false);
+    let proxy = Proxy::start(&cluster, move |path, body| {
+        let is_read_of = |name: &str| path == "/api/get" && body.contains(name);
+        let (is_delayed, is_blocked) = (is_read_of("app/A"), is_read_of("app/B"));
+        let status = path
+            .ends_with("store/get")
+            .then_some(404)
+            .or(is_blocked.then_some(403));
+        has_blocked.send_modify(|has_blocked| *has_blocked |= is_blocked);
+        let mut has_blocked = has_blocked.subscribe();
+        async move {
+            let _ = has_blocked
+                .wait_for(|&has_blocked| has_blocked || !is_delayed)
+                .await;
+            status
+        }
+    });
+    assert_fails(&mut proxy.run(&cluster, options, ONLINE), 4, "came from a proxy");
+    assert!(file_path(&cluster).exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expired_token_keeps_the_file_until_a_login_is_rejected() {
     let cluster = cluster_with(&[("app/A", "one")]).await;
     let root = add_approle(&cluster).await;
