@@ -38,12 +38,18 @@ impl ClientError {
     /// Appends a clause to the message. Internal.
     #[doc(hidden)]
     pub fn append(&mut self, clause: &str) {
+        self.message_mut().extend(["; ", clause]);
+    }
+
+    /// The message, without the variant's prefix. Internal.
+    #[doc(hidden)]
+    pub fn message_mut(&mut self) -> &mut String {
         let (Self::NotFound(message)
         | Self::Denied(message)
         | Self::Invalid(message)
         | Self::Unavailable(message)
         | Self::OutcomeUnknown(message)
         | Self::Other(message)) = self;
-        *message = format!("{message}; {clause}");
+        message
     }
 }

@@ -175,6 +175,11 @@ impl FallbackFile {
         ))
     }
 
+    /// Makes the next [`Self::save`] write, even if no version has changed.
+    pub fn forget_last_write(&mut self) {
+        self.last_write = None;
+    }
+
     /// Deletes the file after a denial, unless it is another caller's. Returns what to tell the user, if there was a file.
     pub fn delete(&mut self) -> Option<String> {
         self.delete_unless_unrelated(false)

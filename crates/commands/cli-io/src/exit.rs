@@ -143,12 +143,6 @@ impl From<PkiError> for CliError {
 
 /// Puts `context` before the message, and keeps the exit code.
 pub fn with_context(context: &str, mut error: ClientError) -> ClientError {
-    let (ClientError::NotFound(reason)
-    | ClientError::Denied(reason)
-    | ClientError::Invalid(reason)
-    | ClientError::Unavailable(reason)
-    | ClientError::OutcomeUnknown(reason)
-    | ClientError::Other(reason)) = &mut error;
-    *reason = format!("{context}: {reason}");
+    error.message_mut().insert_str(0, &format!("{context}: "));
     error
 }

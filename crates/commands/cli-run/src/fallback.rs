@@ -124,8 +124,7 @@ impl RunFallback {
 
     /// Stops writing the file until a login succeeds.
     pub(crate) fn await_login(&mut self) {
-        // This also makes the next save write, even if no value has changed.
-        self.file.delete();
+        self.file.forget_last_write();
         (self.has_file, self.is_revoked, self.needs_login) = (false, true, true);
         let path = self.path.display();
         self.warn(Some(format!(
