@@ -234,9 +234,14 @@ simulate: deps
 	  scripts/with-max-open-files cargo test --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
 
 # By default, as many seeds as fit in 45 minutes, and at least 20. CONCLAVE_TESTED_PROGRAM=PATH tests another binary.
+# The theme `upgrade` starts with the last release, which the first run builds. CONCLAVE_RELEASED_PROGRAM=PATH names your own.
 given = $(if $(filter-out file,$(origin $(1))),$($(1)))
 lifecycle: deps
-	@LIFECYCLE_FIRST=$(or $(SEED),$(FIRST)) LIFECYCLE_SEEDS=$(if $(SEED),1,$(or $(call given,SEEDS),20)) \
+	@case upgrade in "$$LIFECYCLE_THEME"*) \
+	  CONCLAVE_RELEASED_PROGRAM=$${CONCLAVE_RELEASED_PROGRAM:-$$(scripts/build-baseline --dev)} || exit; \
+	  export CONCLAVE_RELEASED_PROGRAM ;; \
+	esac; \
+	LIFECYCLE_FIRST=$(or $(SEED),$(FIRST)) LIFECYCLE_SEEDS=$(if $(SEED),1,$(or $(call given,SEEDS),20)) \
 	  LIFECYCLE_MINUTES=$(or $(call given,MINUTES),$(if $(SEED)$(call given,SEEDS),0,45)) \
 	  scripts/test --test lifecycle --no-capture -- --ignored many_years_hold
 

@@ -1,7 +1,7 @@
 //! The cluster under test, behind its CLI and its HTTP APIs. Responses stay JSON, so that any release can be tested.
 
 use conclave_testkit::{
-    TIMEOUT, TestCluster,
+    BINARY, TIMEOUT, TestCluster,
     setec::{Setec, send},
 };
 use jiff::Timestamp;
@@ -10,6 +10,7 @@ use std::{
     cell::RefCell,
     fs,
     os::unix::fs::PermissionsExt,
+    path::Path,
     process::{Command, Stdio},
     sync::LazyLock,
     thread,
@@ -40,7 +41,12 @@ pub(crate) struct Response {
 
 impl Conclave {
     pub(crate) fn start(nodes: usize, certificate_names: &[&str]) -> Self {
+        Self::start_program(Path::new(*BINARY), nodes, certificate_names)
+    }
+
+    pub(crate) fn start_program(program: &Path, nodes: usize, certificate_names: &[&str]) -> Self {
         let mut builder = TestCluster::builder()
+            .program(program)
             .nodes(nodes)
             .setting("limits.unknown_keys_per_s_per_source", "10000");
         if nodes > 1 {

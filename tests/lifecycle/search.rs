@@ -18,6 +18,7 @@ static THEMES: LazyLock<Vec<Theme>> = LazyLock::new(|| {
     let mut themes = vec![access::theme(), keys::theme(), databases::theme()];
     themes.extend(imports::theme());
     themes.extend(history::theme());
+    themes.extend(history::upgrade::theme());
     themes.retain(|theme| theme.name.starts_with(&selection));
     assert!(!themes.is_empty(), "there is no theme {selection}");
     themes

@@ -1,7 +1,9 @@
 //! The theme of history: for every earlier time, it says what the APIs returned then, or names a gap.
 
+mod rollback;
 mod steps;
 mod truth;
+pub(crate) mod upgrade;
 
 use crate::{
     conclave::{Conclave, items, text},
@@ -10,7 +12,7 @@ use crate::{
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use truth::{MARKER, Truth};
+use truth::{MARKER, Origin, Truth};
 
 /// After a step, the access at every this many earlier times is checked, starting with another each time.
 const ACCESS_STRIDE: usize = 4;
@@ -18,11 +20,14 @@ const ACCESS_STRIDE: usize = 4;
 struct Site {
     conclave: Conclave,
     step_number: u64,
+    /// The nodes that still run 0.4. There is no history while one does.
+    old_nodes: Vec<usize>,
+    origin: Origin,
     /// What the APIs returned after each step, with a time between that step and the next.
     snapshots: Vec<(u64, Truth)>,
     /// The access report at each of those times.
     access_snapshots: Vec<BTreeSet<String>>,
-    /// What the last step has found out about an undo.
+    /// What the last step has found out about an undo or a rollback.
     undo_verdicts: Verdicts,
 }
 
@@ -37,18 +42,7 @@ pub(crate) fn theme() -> Option<Theme> {
         opening: &["put a secret", "write a policy"],
         steps: steps::STEPS.iter().filter_map(Step::card).collect(),
         checks: vec!["history", "past access", "undo"],
-        start: |nodes| {
-            let mut site = Site {
-                conclave: Conclave::start(nodes, &[]),
-                step_number: 0,
-                snapshots: Vec::new(),
-                access_snapshots: Vec::new(),
-                undo_verdicts: Verdicts::default(),
-            };
-            truth::create_objects(&site.conclave);
-            site.remember();
-            Box::new(site)
-        },
+        start: |nodes| Box::new(Site::new(Conclave::start(nodes, &[]), Vec::new())),
     })
 }
 
@@ -59,9 +53,17 @@ impl World for Site {
 
     fn take(&mut self, mut planned: PlannedStep, is_checked: bool) -> Option<StepReport> {
         self.step_number = planned.number;
-        let step = steps::STEPS.iter().find(|step| step.name == planned.name)?;
-        (step.action)(self, &mut planned.dice)?;
+        // Shrinking can drop the upgrade of a node.
+        let ordinary_steps = steps::STEPS.iter().filter(|_| self.has_history());
+        let step = ordinary_steps
+            .chain(upgrade::STEPS)
+            .find(|step| step.name == planned.name)?;
+        let is_success = (step.action)(self, &mut planned.dice).is_some();
+        if !is_success && self.undo_verdicts.failures.is_empty() {
+            return None;
+        }
         self.remember();
+        let is_checked = is_checked && self.has_history();
         let mut checks = vec![("undo", std::mem::take(&mut self.undo_verdicts))];
         checks.extend(is_checked.then(|| ("history", Verdicts::of(|verdicts| self.check(verdicts)))));
         checks.extend(is_checked.then(|| {
@@ -70,14 +72,30 @@ impl World for Site {
                 Verdicts::of(|verdicts| self.check_access(verdicts)),
             )
         }));
-        Some(StepReport {
-            is_success: true,
-            checks,
-        })
+        Some(StepReport { is_success, checks })
     }
 }
 
 impl Site {
+    fn new(conclave: Conclave, old_nodes: Vec<usize>) -> Self {
+        truth::create_objects(&conclave);
+        let mut site = Self {
+            conclave,
+            step_number: 0,
+            old_nodes,
+            origin: Origin::default(),
+            snapshots: Vec::new(),
+            access_snapshots: Vec::new(),
+            undo_verdicts: Verdicts::default(),
+        };
+        site.remember();
+        site
+    }
+
+    fn has_history(&self) -> bool {
+        self.old_nodes.is_empty()
+    }
+
     fn history(&self, query: Value) -> Value {
         let conclave = &self.conclave;
         conclave
@@ -86,8 +104,12 @@ impl Site {
     }
 
     fn remember(&mut self) {
-        let newest_ms = self.history(json!({"limit": 1}))["changes"][0]["time_ms"].as_u64();
-        let time_ms = newest_ms.expect("a change") + 1;
+        let time_ms = if self.has_history() {
+            let newest_ms = self.history(json!({"limit": 1}))["changes"][0]["time_ms"].as_u64();
+            self.origin.time_ms.max(newest_ms.unwrap_or(0) + 1)
+        } else {
+            upgrade::next_time_ms(&self.conclave)
+        };
         self.snapshots.push((time_ms, Truth::read(&self.conclave)));
         self.access_snapshots.push(self.access(None).0);
     }
@@ -150,6 +172,13 @@ impl Site {
                 break page["gaps"].take();
             }
         };
+        for gap in items(&gaps).iter().filter(|gap| gap["cause"] == "upgrade") {
+            // A new cluster has such a gap if it wrote an audit entry before its version was raised.
+            let holds = self.origin.time_ms == 0 || !covers(gap, self.origin.time_ms);
+            verdicts.require(holds, "its gap outlasts the upgrade", || {
+                format!("{gap}; upgraded at {}", self.origin.time_ms)
+            });
+        }
         events.reverse();
         events.sort_by_key(|event| event["time_ms"].as_u64());
         for (position, (time_ms, truth)) in self.snapshots.iter().enumerate() {
@@ -160,7 +189,7 @@ impl Site {
             let earlier_events = events
                 .iter()
                 .filter(|event| event["time_ms"].as_u64() < Some(*time_ms));
-            let replayed = Truth::replay(earlier_events);
+            let replayed = Truth::replay(&self.origin, earlier_events);
             verdicts.require(replayed == *truth, "it contradicts the APIs", || {
                 format!("at {time_ms}, history: {replayed:?}; the APIs: {truth:?}")
             });

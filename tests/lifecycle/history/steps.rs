@@ -2,6 +2,7 @@
 
 use super::{
     Site,
+    rollback::roll_back,
     truth::{GROUP_PATH, MARKER, PEOPLE, POLICY_PATH, ROLE_PATH, SECRETS, Truth},
 };
 use crate::{
@@ -10,32 +11,33 @@ use crate::{
 };
 use serde_json::{Value, json};
 
-type Step = crate::theme::Step<fn(&mut Site, &mut Dice) -> Option<()>>;
+pub(super) type Step = crate::theme::Step<fn(&mut Site, &mut Dice) -> Option<()>>;
 
 pub(super) const STEPS: &[Step] = &[
     Step::new("put a secret", 5, |site, dice| {
-        let data = json!({"data": {"password": site.new_secret()}});
-        site.write(&format!("secret/data/{}", dice.pick(&SECRETS)), data)
+        site.put(dice.pick(&SECRETS), &site.new_secret())
     }),
     Step::new("stage a version", 2, |site, dice| {
-        site.conclave
-            .write_file("value", &json!({"password": site.new_secret()}).to_string());
-        site.conclave
-            .run(&format!("put {} --file value", dice.pick(&SECRETS)))
-            .ok()
-            .map(drop)
+        site.stage(dice.pick(&SECRETS), &site.new_secret())
     }),
     Step::new("roll back", 2, |site, dice| {
-        site.run_on_secret("secret rollback", dice)
+        if site.has_history() {
+            roll_back(site, dice.pick(&SECRETS))
+        } else {
+            site.conclave
+                .run(&format!("rollback {}", dice.pick(&SECRETS)))
+                .ok()
+                .map(drop)
+        }
     }),
     Step::new("soft-delete a version", 1, |site, dice| {
-        site.run_on_secret("secret soft-delete", dice)
+        site.run_on_secret("secret soft-delete", "delete --soft", dice)
     }),
     Step::new("restore a version", 1, |site, dice| {
-        site.run_on_secret("secret restore", dice)
+        site.run_on_secret("secret restore", "undelete", dice)
     }),
     Step::new("destroy a secret", 1, |site, dice| {
-        site.run_on_secret("secret destroy --yes", dice)
+        site.run_on_secret("secret destroy --yes", "delete --yes", dice)
     }),
     Step::new("write a policy", 2, |site, dice| {
         let (pattern, capability) = (
@@ -69,7 +71,10 @@ pub(super) const STEPS: &[Step] = &[
         site.write("auth/userpass/users/ada", user)
     }),
     Step::new("undo the last change", 4, undo_last_change),
-    Step::new("return secrets to an earlier time", 2, undo_to_earlier_time),
+    Step::new("return secrets to an earlier time", 2, |site, dice| {
+        let (time_ms, earlier) = site.pick_snapshot(dice, |time_ms| time_ms >= site.origin.time_ms)?;
+        return_secrets(site, time_ms, &earlier)
+    }),
     Step::new("rotate the encryption keys", 1, |site, _| {
         site.conclave.run("seal rotate --wait").expect();
         Some(())
@@ -99,18 +104,56 @@ impl Site {
         Some(())
     }
 
-    fn run_on_secret(&self, command: &str, dice: &mut Dice) -> Option<()> {
+    pub(super) fn put(&self, name: &str, value: &str) -> Option<()> {
+        self.write(
+            &format!("secret/data/{name}"),
+            json!({"data": {"password": value}}),
+        )
+    }
+
+    pub(super) fn stage(&self, name: &str, value: &str) -> Option<()> {
+        self.conclave
+            .write_file("value", &json!({"password": value}).to_string());
+        self.conclave
+            .run(&format!("put {name} --file value"))
+            .ok()
+            .map(drop)
+    }
+
+    pub(super) fn pick_snapshot(
+        &self,
+        dice: &mut Dice,
+        is_eligible: impl Fn(u64) -> bool,
+    ) -> Option<(u64, Truth)> {
+        let snapshots: Vec<_> = self
+            .snapshots
+            .iter()
+            .filter(|(time_ms, _)| is_eligible(*time_ms))
+            .collect();
+        (!snapshots.is_empty()).then(|| dice.pick(&snapshots).clone())
+    }
+
+    fn run_on_secret(&self, command: &str, released_command: &str, dice: &mut Dice) -> Option<()> {
+        let command = if self.has_history() {
+            command
+        } else {
+            released_command
+        };
         self.conclave
             .run(&format!("{command} {}", dice.pick(&SECRETS)))
             .ok()
             .map(drop)
     }
 
-    /// Executes an undo's plan, and returns the objects that it lists as not undone.
-    fn undo(&self, mut request: Value) -> Option<Vec<String>> {
+    /// Executes an undo's plan, and returns the objects that it lists as not undone, or why it has no plan.
+    fn undo(&self, mut request: Value) -> Result<Vec<String>, String> {
         self.conclave.note(format!("undo {request}"));
         request["dry_run"] = true.into();
-        let mut report = self.conclave.task("undo", request.clone()).ok()?;
+        let response = self.conclave.task("undo", request.clone());
+        if !response.is_success {
+            return Err(response.text);
+        }
+        let mut report = response.json;
         if !items(&report["steps"]).is_empty() {
             (request["dry_run"], request["plan"]) = (false.into(), report["plan"].take());
             request["skip_changed"] = true.into();
@@ -123,7 +166,24 @@ impl Site {
             .iter()
             .chain(items(&report["conflicts"]))
             .chain(failed_steps);
-        Some(listed.map(|item| text(&item["subject"]).to_owned()).collect())
+        Ok(listed.map(|item| text(&item["subject"]).to_owned()).collect())
+    }
+
+    /// Returns the selected objects to a time. The undo may reject that only by naming a gap since then.
+    fn undo_to(&mut self, time_ms: u64, mut request: Value) -> Option<Vec<String>> {
+        (request["to_ms"], request["delete_new"]) = (time_ms.into(), true.into());
+        let result = self.undo(request);
+        if let Err(error) = &result {
+            let gaps = self.history(json!({"since_ms": time_ms, "limit": 1}))["gaps"].take();
+            let names_gap = items(&gaps)
+                .iter()
+                .any(|gap| error.contains(text(&gap["message"])));
+            self.undo_verdicts
+                .require(names_gap, "it rejects a time and names no gap", || {
+                    format!("at {time_ms}: {error}; gaps: {gaps}")
+                });
+        }
+        result.ok()
     }
 }
 
@@ -141,7 +201,7 @@ fn undo_last_change(site: &mut Site, _: &mut Dice) -> Option<()> {
     let truth = Truth::read(&site.conclave);
     let is_undone = listed
         .as_ref()
-        .is_some_and(|listed| !listed.is_empty() || truth == *before);
+        .is_ok_and(|listed| !listed.is_empty() || truth == *before);
     site.undo_verdicts
         .require(is_undone, "a change is neither undone nor listed", || {
             format!("{change}: listed {listed:?}; before {before:?}; now {truth:?}")
@@ -149,10 +209,24 @@ fn undo_last_change(site: &mut Site, _: &mut Dice) -> Option<()> {
     Some(())
 }
 
-/// Each secret must be as it was then, or be listed. An undo may refuse a time before a gap.
-fn undo_to_earlier_time(site: &mut Site, dice: &mut Dice) -> Option<()> {
-    let (time_ms, earlier) = &site.snapshots[(dice.roll() % site.snapshots.len() as u64) as usize];
-    let listed = site.undo(json!({"to_ms": time_ms, "secrets": {"prefix": "app/"}, "delete_new": true}))?;
+/// The policy must be as it was then, or be listed.
+pub(super) fn return_policy(site: &mut Site, time_ms: u64, earlier: &Truth) -> Option<()> {
+    let listed = site.undo_to(
+        time_ms,
+        json!({"configuration": {"kind": "policy", "name": "web"}}),
+    )?;
+    let truth = Truth::read(&site.conclave);
+    let is_undone = truth.policy == earlier.policy || !listed.is_empty();
+    site.undo_verdicts
+        .require(is_undone, "a policy is neither restored nor listed", || {
+            format!("at {time_ms}: then {earlier:?}; now {truth:?}")
+        });
+    Some(())
+}
+
+/// Each secret must be as it was then, or be listed.
+pub(super) fn return_secrets(site: &mut Site, time_ms: u64, earlier: &Truth) -> Option<()> {
+    let listed = site.undo_to(time_ms, json!({"secrets": {"prefix": "app/"}}))?;
     let truth = Truth::read(&site.conclave);
     for name in SECRETS {
         let is_undone =

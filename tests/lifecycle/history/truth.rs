@@ -21,6 +21,41 @@ pub(super) struct Truth {
     pub role_policies: Vec<Value>,
 }
 
+/// The state when history began. For a cluster that always had one, it is the default.
+#[derive(Default)]
+pub(super) struct Origin {
+    pub time_ms: u64,
+    pub truth: Truth,
+    /// The name and number of each version that could not be read.
+    pub hidden_versions: BTreeSet<(String, Option<u64>)>,
+}
+
+/// The secret's versions and their states, or `None` if it does not exist.
+pub(super) fn describe(conclave: &Conclave, name: &str) -> Option<Value> {
+    let request = json!({"secret": name});
+    conclave
+        .request(&conclave.root_token, "/conclave/v1/store/info", request)
+        .ok()
+}
+
+impl Origin {
+    pub(super) fn read(conclave: &Conclave, time_ms: u64) -> Self {
+        let mut hidden_versions = BTreeSet::new();
+        for name in SECRETS {
+            let secret = describe(conclave, name).unwrap_or_default();
+            let hidden = items(&secret["versions"])
+                .iter()
+                .filter(|version| version["state"] != "enabled");
+            hidden_versions.extend(hidden.map(|version| (name.to_owned(), version["version"].as_u64())));
+        }
+        Self {
+            time_ms,
+            truth: Truth::read(conclave),
+            hidden_versions,
+        }
+    }
+}
+
 pub(super) fn create_objects(conclave: &Conclave) {
     for method in ["approle", "userpass"] {
         conclave
@@ -53,23 +88,27 @@ impl Truth {
     }
 
     /// Applies events, oldest first.
-    pub(super) fn replay<'a>(events: impl Iterator<Item = &'a Value>) -> Self {
-        let (mut truth, mut hidden_versions) = (Self::default(), BTreeSet::new());
+    pub(super) fn replay<'a>(origin: &Origin, events: impl Iterator<Item = &'a Value>) -> Self {
+        let (mut truth, mut hidden_versions) = (origin.truth.clone(), origin.hidden_versions.clone());
         for event in events {
             let (secret, object) = (&event["secret"], &event["configuration"]);
+            let name = text(&secret["name"]);
+            if secret["is_new"] == true {
+                hidden_versions.retain(|(hidden_name, _)| hidden_name != name);
+            }
             for version in items(&secret["versions"]) {
-                let key = (text(&secret["id"]), version.as_u64());
+                let key = (name.to_owned(), version.as_u64());
                 match text(&secret["action"]) {
                     "soft_delete_versions" | "destroy_versions" => drop(hidden_versions.insert(key)),
                     "undelete_versions" => drop(hidden_versions.remove(&key)),
                     _ => {}
                 }
             }
-            truth.secrets.remove(text(&secret["name"]));
+            truth.secrets.remove(name);
             if let Some(active) = secret["active_after"].as_u64()
-                && !hidden_versions.contains(&(text(&secret["id"]), Some(active)))
+                && !hidden_versions.contains(&(name.to_owned(), Some(active)))
             {
-                truth.secrets.insert(text(&secret["name"]).to_owned(), active);
+                truth.secrets.insert(name.to_owned(), active);
             }
             match (text(&object["kind"]), text(&object["name"])) {
                 ("policy", "web") => truth.policy = text(&object["after"]["policy"]).to_owned(),

@@ -77,6 +77,7 @@ pub struct TestCluster {
     layout: Layout,
     network: Option<Network>,
     clock_advance_s: u32,
+    program: Option<PathBuf>,
     _ports: Ports,
     folder: Option<ClusterDirectory>,
     directory: Option<tempfile::TempDir>,
@@ -90,6 +91,7 @@ pub struct Builder {
     started: Option<Vec<usize>>,
     faults: bool,
     cuttable: bool,
+    program: Option<PathBuf>,
 }
 
 /// A client certificate and its key.
@@ -158,6 +160,12 @@ impl Builder {
         value: impl Into<OsString>,
     ) -> Self {
         self.environment.push((Some(node), name.into(), value.into()));
+        self
+    }
+
+    /// Uses this binary instead of [`BINARY`] for the nodes and the CLI, until [`TestCluster::set_program`] replaces it.
+    pub fn program(mut self, program: impl Into<PathBuf>) -> Self {
+        self.program = Some(program.into());
         self
     }
 
@@ -238,6 +246,7 @@ impl Builder {
             layout,
             network,
             clock_advance_s: 0,
+            program: self.program,
             _ports: ports,
             folder: Some(folder),
             directory: Some(directory),
@@ -264,6 +273,7 @@ impl TestCluster {
             started: None,
             faults: false,
             cuttable: false,
+            program: None,
         }
     }
 
@@ -341,9 +351,10 @@ impl TestCluster {
 
     /// Starts a stopped node and returns immediately.
     pub fn spawn(&mut self, node: usize) {
+        let program = self.program().to_owned();
         let node = &mut self.nodes[node];
         assert!(node.process.is_none(), "{} is already running", node.layout.name);
-        let process = NodeProcess::start(Path::new(*BINARY), &node.layout, node.environment.clone());
+        let process = NodeProcess::start(&program, &node.layout, node.environment.clone());
         node.process = Some(process.expect("the node starts"));
     }
 
@@ -368,6 +379,15 @@ impl TestCluster {
         let environment = &mut self.nodes[node].environment;
         environment.retain(|(known, _)| *known != name);
         environment.push((name, value));
+    }
+
+    /// Sets the binary of the CLI, and of each node that starts from now on.
+    pub fn set_program(&mut self, program: impl Into<PathBuf>) {
+        self.program = Some(program.into());
+    }
+
+    fn program(&self) -> &Path {
+        self.program.as_deref().unwrap_or_else(|| Path::new(*BINARY))
     }
 
     /// The number of nodes, running or not.
@@ -492,7 +512,7 @@ impl TestCluster {
 
     /// The CLI, configured through environment variables to use this certificate (or none).
     pub fn command_as(&self, identity: Option<&Identity>) -> Command {
-        let mut command = Command::new(*BINARY);
+        let mut command = Command::new(self.program());
         let addresses: Vec<String> = (0..self.len()).map(|node| self.api(node)).collect();
         command
             .env("CONCLAVE_ADDRESSES", addresses.join(","))
