@@ -28,8 +28,8 @@ pub(super) struct Timelines {
     pub(super) objects: Vec<Timeline<ConfigurationEvent>>,
     /// The other configuration that changed in the same period.
     pub(super) other_objects: Vec<Timeline<ConfigurationEvent>>,
-    /// Whether the objects that the caller may not read are missing.
-    pub(super) is_restricted: bool,
+    /// See [`HistoryPage::hidden_parents`].
+    pub(super) hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The events of one object since the first that is reversed, oldest first. It is never empty.
@@ -57,6 +57,7 @@ struct Events {
     objects: Vec<Entry<ConfigurationEvent>>,
     gaps: Vec<HistoryGap>,
     is_restricted: bool,
+    hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Timelines {
@@ -100,27 +101,24 @@ impl Timelines {
                 secrets.extend(Events::read(api, query, change).await?.secrets);
             }
         }
-        let mut objects = Vec::new();
+        let mut configuration_events = Events::default();
         if !selected.objects.is_empty() {
             let configuration = Some(ConfigurationFilter::default());
-            objects = Events::read(
-                api,
-                HistoryQuery {
-                    configuration,
-                    ..since
-                },
-                change,
-            )
-            .await?
-            .objects;
+            let query = HistoryQuery {
+                configuration,
+                ..since
+            };
+            configuration_events = Events::read(api, query, change).await?;
         }
         let (secrets, _) = timelines(selected.secrets, secrets, |event| &event.id);
-        let (objects, other_objects) = timelines(selected.objects, objects, |event| &event.object);
+        let (objects, other_objects) = timelines(selected.objects, configuration_events.objects, |event| {
+            &event.object
+        });
         Ok(Self {
             secrets,
             objects,
             other_objects,
-            is_restricted: selected.is_restricted,
+            hidden_parents: configuration_events.hidden_parents,
         })
     }
 }
@@ -253,6 +251,9 @@ impl Events {
                         (None, None) => {}
                     }
                 }
+            }
+            for (id, parent_ids) in page.hidden_parents {
+                events.hidden_parents.entry(id).or_default().extend(parent_ids);
             }
             bytes += reply.body().len();
             if events.secrets.len() + events.objects.len() > EVENTS_MAX || bytes > RESPONSE_BYTES_MAX {

@@ -7,7 +7,7 @@ use crate::{identity::AuditIdentity, store::Location};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The request header with a [`ChangeLabel`].
 pub const CHANGE_HEADER: &str = "x-conclave-change";
@@ -161,6 +161,10 @@ pub struct HistoryPage {
     /// Whether the caller lacks `audit`. The page then has only the objects that the caller may read now, and only the
     /// caller's own changes have an author.
     pub is_restricted: bool,
+    /// By the ID of a group that the caller may read: the IDs of the parents that lost it in this stretch, and whose events
+    /// are hidden. A read of a group shows the IDs of its parents too.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The events of a change in one page.

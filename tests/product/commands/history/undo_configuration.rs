@@ -183,3 +183,34 @@ async fn a_deleted_group_returns_to_its_parent() {
     admin.succeed("api delete identity/group/name/middle --yes");
     assert_restored(&format!("undo --to {time} --kind group --yes"));
 }
+
+#[tokio::test]
+async fn a_deleted_group_stays_deleted_if_a_parent_is_hidden() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let create = |name: &str, fields: &str| {
+        admin.succeed(&format!("api write identity/group/name/{name} {fields}"));
+        let id = admin.succeed(&format!("api read identity/group/name/{name} --field id"));
+        id.trim().to_owned()
+    };
+    let child_id = create("web-child", "policies=web");
+    let parent_id = create("parent", &format!("policies=no-key member_group_ids={child_id}"));
+    create("web-alone", "policies=web");
+    let (own_groups, parent_path) = (
+        ("identity/group/name/web-*", "read update"),
+        format!("identity/group/id/{parent_id}"),
+    );
+    let lead = admin.with_rules("lead", &[own_groups]);
+    let owner = admin.with_rules("owner", &[own_groups, (parent_path.as_str(), "read update")]);
+
+    admin.succeed("api delete identity/group/name/web-child --yes");
+    let undo_child = undo_last(&admin);
+    admin.succeed("api delete identity/group/name/web-alone --yes");
+    lead.expect(&undo_last(&admin), 0, &["Changed 1 object"]);
+    lead.expect(&undo_child, 1, &[&format!("read and update on {parent_path}")]);
+    admin.expect("api read identity/group/name/web-child", 3, &[]);
+
+    owner.expect(&undo_child, 0, &["Changed 2 objects"]);
+    let child = admin.json("api read identity/group/name/web-child");
+    assert_eq!(child["data"]["parent_group_ids"], json!([parent_id]));
+}

@@ -22,8 +22,10 @@ use conclave_types::{
     grants::Action as Right,
     name::{FullName, SecretName, StorePath},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+const GROUP_BY_ID: &str = "identity/group/id/";
+const GROUP_BY_NAME: &str = "identity/group/name/";
 const KINDS: [&str; 10] = [
     "policy",
     "password policy",
@@ -44,6 +46,8 @@ pub(super) struct EventFilter<'a> {
     pub(super) selection: HistorySelection,
     /// `None` if the caller has `audit`, and so sees everything.
     restriction: Option<Restriction>,
+    /// See [`conclave_proto::history::HistoryPage::hidden_parents`].
+    pub(super) hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// What a caller without `audit` may see.
@@ -127,6 +131,7 @@ impl<'a> EventFilter<'a> {
                 is_readable,
                 visible_secrets: BTreeMap::new(),
             }),
+            hidden_parents: BTreeMap::new(),
         })
     }
 
@@ -193,8 +198,9 @@ impl<'a> EventFilter<'a> {
         Ok(is_visible)
     }
 
-    fn admits_object(&self, object: &ObjectChange) -> bool {
-        let location = self.locations.of_object(object);
+    fn admits_object(&mut self, object: &ObjectChange) -> bool {
+        let locations = self.locations;
+        let location = locations.of_object(object);
         let is_selected = |filter: &ConfigurationFilter| {
             let is_path = |wanted: &Option<String>, path: Option<&str>| {
                 let wanted = wanted.as_deref().map(|wanted| wanted.trim_matches('/'));
@@ -212,18 +218,36 @@ impl<'a> EventFilter<'a> {
                 && filter.kind.as_ref().is_none_or(|kind| *kind == object.kind)
                 && filter.name.as_deref().is_none_or(has_name)
         };
-        let is_visible = |restriction: &Restriction| {
-            let path_by_name = match object.kind.as_str() {
-                "group" => Some(format!("identity/group/name/{}", object.name)),
-                "person" => Some(format!("identity/entity/name/{}", object.name)),
-                _ => None,
-            };
-            let mut paths = location.path.iter().chain(&path_by_name);
-            let namespace = location.namespace;
-            namespace.is_some_and(|namespace| paths.any(|path| (restriction.is_readable)(namespace, path)))
+        let is_selected = self.query.configuration.as_ref().is_none_or(is_selected);
+        let Some(restriction) = &self.restriction else {
+            return is_selected;
         };
-        self.query.configuration.as_ref().is_none_or(is_selected)
-            && self.restriction.as_ref().is_none_or(is_visible)
+        let Some(namespace) = location.namespace else {
+            return false;
+        };
+        let is_readable = |path: &str| (restriction.is_readable)(namespace, path);
+        let path_by_name = match object.kind.as_str() {
+            "group" => Some(format!("{GROUP_BY_NAME}{}", object.name)),
+            "person" => Some(format!("identity/entity/name/{}", object.name)),
+            _ => None,
+        };
+        let mut paths = location.path.iter().chain(&path_by_name);
+        if paths.any(|path| is_readable(path.as_str())) {
+            return is_selected;
+        }
+        if let Some(parent_id) = object.path.strip_prefix(GROUP_BY_ID)
+            && let Some(groups) = object.difference.members.get("member_group_ids")
+        {
+            for (id, name) in &groups.removed {
+                if is_readable(&format!("{GROUP_BY_ID}{id}"))
+                    || is_readable(&format!("{GROUP_BY_NAME}{name}"))
+                {
+                    let parent_ids = self.hidden_parents.entry(id.clone()).or_default();
+                    parent_ids.insert(parent_id.to_owned());
+                }
+            }
+        }
+        false
     }
 }
 

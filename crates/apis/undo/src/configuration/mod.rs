@@ -171,6 +171,7 @@ pub(super) async fn plan(
     }
     warn_of_new(report, &new_objects);
     let new_members = nesting::new_members(&findings);
+    nesting::require_readable_parents(timelines, &mut findings);
     setups::keep_together(timelines, &mut findings);
     nesting::require_parents(timelines, &mut findings);
     nesting::require_members(&new_members, &mut findings);
@@ -203,10 +204,6 @@ pub(super) async fn plan(
         .any(|step| step.kind == "role" && step.current.is_some())
     {
         let warning = "An undo revokes nothing. The tokens, certificates and credentials that a role issued stay valid.";
-        report.warnings.push(warning.to_owned());
-    }
-    if timelines.is_restricted && steps.iter().any(|step| step.member_id.is_some()) {
-        let warning = "A deleted group returns only to the parent groups that you may read. Others may have restricted its members.";
         report.warnings.push(warning.to_owned());
     }
     steps.sort_by(|one, other| one.subject.cmp(&other.subject));

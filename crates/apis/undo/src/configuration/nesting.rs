@@ -55,6 +55,23 @@ pub(super) fn new_members(findings: &[Finding]) -> BTreeSet<String> {
     steps.filter_map(|step| step.member_id.clone()).collect()
 }
 
+/// Takes the steps from the deleted groups that had a parent which the caller may not read.
+pub(super) fn require_readable_parents(timelines: &Timelines, findings: &mut [Finding]) {
+    for (finding, timeline) in findings.iter_mut().zip(&timelines.objects) {
+        let parent_ids = group_id(&timeline.latest().event).and_then(|id| timelines.hidden_parents.get(&id));
+        if let Some(parent_ids) = parent_ids
+            && finding.step.take_if(|step| step.member_id.is_some()).is_some()
+        {
+            finding.obstacles.extend(parent_ids.iter().map(|id| {
+                format!(
+                    "it would not return to a parent group, whose policies may restrict its members; that needs read and \
+                     update on identity/group/id/{id}"
+                )
+            }));
+        }
+    }
+}
+
 /// Takes the steps from the deleted groups that one of their parents does not take back.
 pub(super) fn require_parents(timelines: &Timelines, findings: &mut [Finding]) {
     // Each group that stays deleted can be the parent of another.
@@ -79,14 +96,19 @@ fn find_orphan<'a>(timelines: &'a Timelines, findings: &[Finding]) -> Option<(us
         .filter(|timeline| timeline.first().event.kind == "group")
         .collect();
     objects().enumerate().find_map(|(position, (finding, timeline))| {
-        let (id, deletion) = (finding.step.as_ref()?.member_id.as_ref()?, timeline.latest());
+        let (step, deletion) = (finding.step.as_ref()?, timeline.latest());
+        // After an interrupted undo, `member_id` is that of the successor.
+        let id = group_id(&deletion.event).filter(|_| step.member_id.is_some())?;
         let parent = parents.iter().copied().find(|parent| {
-            let entries = parent
+            let mut entries = parent
                 .0
                 .iter()
                 .filter(|entry| entry.change.id == deletion.change.id);
-            let mut members = entries.filter_map(|entry| entry.event.difference.members.get(GROUPS));
-            members.any(|groups| groups.removed.contains_key(id))
+            entries.any(|entry| {
+                let difference = &entry.event.difference;
+                let groups = difference.members.get(GROUPS);
+                difference.is_incomplete || groups.is_some_and(|groups| groups.removed.contains_key(&id))
+            })
         })?;
         Some((position, parent.latest().subject.as_str()))
     })
