@@ -72,6 +72,10 @@ pub struct ListSecrets {
     pub after: String,
     /// The page size: at most [`Self::LIMIT_MAX`], and by default [`Self::LIMIT_DEFAULT`].
     pub limit: Option<usize>,
+    /// Whether to set [`SecretSummary::is_protected`] and [`SecretSummary::is_locked`], which takes lookups for each
+    /// secret. A node of release 0.4 or older rejects it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub with_protection: bool,
 }
 
 impl ListSecrets {
@@ -108,6 +112,12 @@ pub struct SecretSummary {
     /// Whether the token may list the name but not read its metadata. `active` and `versions` are then empty, and unknown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_metadata_hidden: bool,
+    /// As in [`SecretDescription`]. Set only with [`ListSecrets::with_protection`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_protected: bool,
+    /// As in [`DescribedState`]. Set only with [`ListSecrets::with_protection`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_locked: bool,
 }
 
 /// The request of `store/info` and `store/delete`.

@@ -211,6 +211,8 @@ async fn plans_show_a_published_secret_as_blocked() {
         "undo --to {} --prefix app/ --dry-run",
         start_of_last_change(&admin)
     );
+    put(&admin, "other/db", "two");
+    let publication_time = start_of_last_change(&admin);
     // It refuses connections, and a held role makes none.
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
@@ -230,7 +232,14 @@ async fn plans_show_a_published_secret_as_blocked() {
         assert!(response.status < 300, "{path}: {}", response.text());
     }
     admin.expect("move app/ new/ --dry-run", 5, &["1 blocked", "static role"]);
-    put(&admin, "other/db", "two");
     admin.expect("copy other/ app/ --dry-run", 5, &["1 blocked", "static role"]);
     admin.expect(&undo, 1, &["static role"]);
+
+    // A larger plan rests on a listing.
+    import(&admin, MANY, "new");
+    let published = admin.succeed("get app/db");
+    let undo = format!("undo --to {publication_time} --prefix app/ --delete-new");
+    admin.expect(&format!("{undo} --dry-run"), 1, &["app/db: a static role"]);
+    admin.expect(&format!("{undo} --yes"), 1, &["Changed 40 objects"]);
+    assert_eq!(admin.succeed("get app/db"), published);
 }

@@ -11,7 +11,7 @@ use crate::{
     errors::NativeError,
 };
 use axum::response::{IntoResponse, Response};
-use conclave_api::{ApiResponse, token_auth::SecretAccess};
+use conclave_api::{ApiResponse, AppState, token_auth::SecretAccess};
 use conclave_cluster::model::{Action, Version};
 use conclave_proto::{
     messages::ErrorCode,
@@ -21,11 +21,17 @@ use conclave_proto::{
     },
 };
 use conclave_service::operations::{
-    BatchRead, ListedSecret, OperationError, SearchQuery, SecretDetails, UnavailableReason, VersionFacts,
-    WantedVersion, WriteRules, state_of,
+    BatchRead, ListedSecret, OperationError, Operations, SearchQuery, SecretDetails, UnavailableReason,
+    VersionFacts, WantedVersion, WriteRules, state_of,
 };
-use conclave_types::{calendar, grants::Action as Right, name::SecretName, plaintext};
+use conclave_types::{
+    calendar,
+    grants::Action as Right,
+    name::{SecretName, StorePath},
+    plaintext,
+};
 use hyper::StatusCode;
+use tokio::task::spawn_blocking;
 
 pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
     let request: ListSecrets = call.parse_body()?;
@@ -59,7 +65,33 @@ pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
     }
     (page.denied_directories, page.next) = (listing.denied_directories, listing.next);
     page.is_list_denied = grants.denies_list(&mount.store, directory);
+    if request.with_protection {
+        let (app, store, secrets) = (call.app.clone(), mount.store.clone(), listing.secrets);
+        let lookup = spawn_blocking(move || add_protection(&app, &store, secrets, page)).await;
+        page = lookup.map_err(|_| OperationError::Damaged("the listing was interrupted".to_owned()))??;
+    }
     Ok(Json(page))
+}
+
+/// Adds what the name index does not return. `secrets` correspond to those of `page`. It blocks.
+fn add_protection(
+    app: &AppState,
+    store: &StorePath,
+    secrets: Vec<ListedSecret>,
+    mut page: SecretPage,
+) -> Result<SecretPage, OperationError> {
+    let (keyring, view) = (app.sealer.keyring()?, app.cluster.view());
+    for (summary, secret) in page.secrets.iter_mut().zip(secrets) {
+        let name_key = keyring.name_key(&store.secret(secret.name));
+        if !summary.is_metadata_hidden
+            && let Some(id) = view.secret_at(&name_key)?
+        {
+            let description = view.secret_description(&id)?;
+            summary.is_protected = description.is_some_and(|description| description.settings.protected);
+            summary.is_locked = view.secret_at(&Operations::write_lock_key(name_key))?.is_some();
+        }
+    }
+    Ok(page)
 }
 
 pub(crate) async fn info(call: Call) -> Result<Json<DescribedState>, NativeError> {

@@ -30,8 +30,8 @@ pub(super) struct Goal {
     deleted: BTreeSet<u32>,
     /// What no action restores.
     pub(super) omissions: BTreeSet<&'static str>,
-    /// Whether a later change than the first may have protected it, which a listing does not show.
-    pub(super) may_be_protected: bool,
+    /// Whether any change enabled or disabled versions since.
+    pub(super) has_switched_versions: bool,
 }
 
 /// One request. `active` is the version that must be active when it is executed.
@@ -115,11 +115,14 @@ impl Goal {
             true => timeline.last_selected().name.clone(),
             false => first.previous_name.as_ref().unwrap_or(&first.name).clone(),
         };
-        let may_be_protected = timeline.0.iter().any(|entry| {
-            entry.event.action == SecretAction::Configure && entry.change.id != timeline.first().change.id
+        let has_switched_versions = timeline.0.iter().any(|entry| {
+            matches!(
+                entry.event.action,
+                SecretAction::EnableVersions | SecretAction::DisableVersions
+            )
         });
         Self {
-            may_be_protected,
+            has_switched_versions,
             name,
             active,
             live,

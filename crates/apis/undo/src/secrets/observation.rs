@@ -23,7 +23,7 @@ pub(super) struct Observation {
     pub(super) live: BTreeSet<u32>,
     /// The versions that can be undeleted. The time is the highest possible one if it is unknown.
     pub(super) deleted_at_ms: BTreeMap<u32, u64>,
-    /// Whether it is protected, and has no disabled version. A listing shows neither this nor a lock.
+    /// Whether it is protected, and has no disabled version.
     pub(super) must_keep_a_live_version: bool,
     pub(super) is_locked: bool,
 }
@@ -47,9 +47,11 @@ pub(super) async fn observe(
                 return false;
             };
             let live = BTreeSet::from_iter(secret.versions);
-            // A listing omits deleted versions, even the active one.
+            // A listing omits deleted versions, even the active one, and does not show which are disabled.
             let is_enough = |goal: &&Goal| {
-                !goal.may_be_protected
+                let must_be_described =
+                    goal.has_switched_versions || (secret.is_protected && goal.live.is_empty());
+                !must_be_described
                     && goal.live.is_subset(&live)
                     && (secret.active.is_some() || (goal.active.is_none() && live.is_empty()))
             };
@@ -59,6 +61,7 @@ pub(super) async fn observe(
             let observation = Observation {
                 active: secret.active,
                 live,
+                is_locked: secret.is_locked,
                 ..Observation::default()
             };
             observations.insert(secret.name, observation);
@@ -121,7 +124,7 @@ async fn list(
     let [first, last] =
         [goals.keys().next(), goals.keys().next_back()].map(|name| name.copied().unwrap_or_default());
     let (mut request, mut secrets) = (ListSecrets::default(), BTreeMap::new());
-    request.location = location.clone();
+    (request.location, request.with_protection) = (location.clone(), true);
     (request.prefix, request.limit) = (common_prefix(first, last), Some(ListSecrets::LIMIT_MAX));
     for _ in 0..PAGES_MAX {
         let page: SecretPage = api.native_post("store/list", &request).await?;
