@@ -10,12 +10,16 @@ use conclave_service::{
     mounts::{Engine, LocatedMount, Mount, Namespace},
     operations::{
         OperationError,
-        history::{ChangedObject, DecryptedEvent, HistoryReader, HistorySelection},
+        history::{ChangedObject, DecryptedEvent, HistoryCursor, HistoryReader, HistorySelection},
     },
 };
 use conclave_types::{calendar::to_date_ms, plaintext, time::format_time_ms};
 use serde_json::{Map, Value, json};
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::ControlFlow,
+    sync::Arc,
+};
 use tokio::runtime::Handle;
 
 const STRETCH_RECORDS: usize = 4096;
@@ -39,6 +43,8 @@ pub struct PastConfiguration {
     /// By the storage path of the namespace and the mount's accessor, which may be empty, and then by path.
     objects: BTreeMap<(String, String), BTreeMap<String, PastObject>>,
     content_bytes: usize,
+    /// The newest event that was read.
+    newest: Option<HistoryCursor>,
     /// The gaps since that time.
     pub gaps: Vec<HistoryGap>,
 }
@@ -102,25 +108,42 @@ impl PastReader<'_> {
 
     pub fn configuration(&self, keep_alive: &mut KeepAlive<'_>) -> Result<PastConfiguration, OperationError> {
         let mut past = PastConfiguration::default();
+        self.update(&mut past, keep_alive)?;
+        Ok(past)
+    }
+
+    /// Adds the events that happened since `past` was read. Call it after reading further current objects.
+    pub fn update(
+        &self,
+        past: &mut PastConfiguration,
+        keep_alive: &mut KeepAlive<'_>,
+    ) -> Result<(), OperationError> {
+        let mut later = PastConfiguration::default();
         let mut visit = |event: DecryptedEvent| {
-            if let ChangedObject::Configuration(change) = event.object {
-                past.roll_back(change);
+            if past.newest == Some(event.cursor) {
+                return ControlFlow::Break(());
             }
-            match past.content_bytes > CONTENT_BYTES_MAX {
+            later.newest = later.newest.or(Some(event.cursor));
+            if let ChangedObject::Configuration(change) = event.object {
+                later.roll_back(change);
+            }
+            match past.content_bytes + later.content_bytes > CONTENT_BYTES_MAX {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }
         };
         let mut after_stretch = |_| keep_alive().map(ControlFlow::Continue);
         let lanes = &[HistoryLane::Configuration];
-        past.gaps = self.scan(lanes, (self.time_ms, None), &mut visit, &mut after_stretch)?;
+        let since_ms = past.newest.map_or(self.time_ms, |cursor| cursor.row.time_ms);
+        later.gaps = self.scan(lanes, (since_ms, None), &mut visit, &mut after_stretch)?;
+        past.append(later);
         if past.content_bytes > CONTENT_BYTES_MAX {
             return Err(OperationError::Invalid(format!(
                 "more than {} MiB of configuration changed since that time, which is the limit of the access report",
                 CONTENT_BYTES_MAX >> 20
             )));
         }
-        Ok(past)
+        Ok(())
     }
 
     /// Whether the time is inside a gap, so that nothing is known about it.
@@ -176,6 +199,25 @@ impl PastConfiguration {
         }
     }
 
+    /// Adds what newer events say. The oldest event of an object or member decides how it was.
+    fn append(&mut self, later: Self) {
+        self.content_bytes += later.content_bytes;
+        self.newest = later.newest.or(self.newest);
+        self.gaps.retain(|gap| !later.gaps.contains(gap));
+        self.gaps.extend(later.gaps);
+        for (key, later_objects) in later.objects {
+            let objects = self.objects.entry(key).or_default();
+            for (path, later_object) in later_objects {
+                match objects.entry(path) {
+                    Entry::Occupied(entry) => entry.into_mut().append(later_object),
+                    Entry::Vacant(entry) => {
+                        entry.insert(later_object);
+                    }
+                }
+            }
+        }
+    }
+
     /// The paths and objects of a mount or, if `accessor` is empty, of the namespace itself.
     pub fn objects(
         &self,
@@ -224,6 +266,22 @@ impl PastConfiguration {
     }
 }
 
+impl PastObject {
+    fn append(&mut self, later: Self) {
+        self.was_deleted |= later.was_deleted;
+        if later.has_lost_members {
+            self.has_lost_members = true;
+            self.is_unknown |= self.fields.take().is_some();
+        }
+        for (field, later_memberships) in later.members {
+            let memberships = self.members.entry(field).or_default();
+            for (id, was_member) in later_memberships {
+                memberships.entry(id).or_insert(was_member);
+            }
+        }
+    }
+}
+
 /// Reads a mount's history view. Every secrets engine but KV becomes [`Engine::Unsupported`].
 fn mount_of(path: &str, fields: &Map<String, Value>, login_engine: &dyn Fn(&str) -> Option<Engine>) -> Mount {
     const GROUP_MAX_AGE: &str = "group_max_age";
@@ -248,4 +306,57 @@ fn mount_of(path: &str, fields: &Map<String, Value>, login_engine: &dyn Fn(&str)
         mount.config.kept.insert(GROUP_MAX_AGE.to_owned(), stored_age);
     }
     mount
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes the differences of groups by their paths, oldest first.
+    fn rolled_back(events: &[(&str, Value)]) -> PastConfiguration {
+        let mut past = PastConfiguration::default();
+        for (path, difference) in events.iter().rev() {
+            let change = json!({
+                "namespace": "", "kind": "group", "name": path, "path": path, "state": "", "summary": "",
+                "difference": difference,
+            });
+            past.roll_back(serde_json::from_value(change).expect("a change"));
+        }
+        past
+    }
+
+    fn contents(past: &PastConfiguration) -> Vec<Value> {
+        past.all()
+            .map(|(_, object)| {
+                json!([
+                    object.fields,
+                    object.members,
+                    object.is_unknown,
+                    object.was_deleted
+                ])
+            })
+            .collect()
+    }
+
+    #[test]
+    fn history_that_is_read_in_parts_gives_the_same_objects() {
+        let events = [
+            (
+                "a",
+                json!({"before": {"v": 1}, "after": {"v": 2}, "members": {"m": {"added": {"x": "x"}}}}),
+            ),
+            ("b", json!({"before": {"v": 1}, "after": {"v": 2}})),
+            (
+                "a",
+                json!({"before": {"v": 2}, "members": {"m": {"removed": {"x": "x", "y": "y"}}}}),
+            ),
+            ("b", json!({"before": {}, "after": {}, "is_incomplete": true})),
+            ("c", json!({"after": {"v": 1}})),
+        ];
+        for count in 0..events.len() {
+            let mut past = rolled_back(&events[..count]);
+            past.append(rolled_back(&events[count..]));
+            assert_eq!(contents(&past), contents(&rolled_back(&events)), "{count}");
+        }
+    }
 }

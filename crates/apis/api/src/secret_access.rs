@@ -1,6 +1,9 @@
 //! What the `access` report and the policy views need from Vault's API, on which the native API must not depend.
 
-use super::{AppState, past::PastReader};
+use super::{
+    AppState,
+    past::{PastConfiguration, PastReader},
+};
 use conclave_catalog::registry::Records;
 use conclave_proto::{
     policy_check::{PolicyTextError, PolicyValidation},
@@ -57,6 +60,7 @@ pub trait PolicyAccess: Send + Sync {
     fn visit_past_holders(
         &self,
         _reader: &PastReader<'_>,
+        _past: &mut PastConfiguration,
         _targets: &[AccessTarget],
         _visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError> {

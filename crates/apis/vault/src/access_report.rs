@@ -16,7 +16,7 @@ use crate::{
 };
 use conclave_api::{
     AppState,
-    past::PastReader,
+    past::{PastConfiguration, PastReader},
     secret_access::{AccessTarget, AccessVisitor, AllowedAccess, PolicyAccess, access_rows, with_condition},
 };
 use conclave_catalog::registry::Records;
@@ -94,10 +94,11 @@ impl PolicyAccess for Backends {
     fn visit_past_holders(
         &self,
         reader: &PastReader<'_>,
+        past_configuration: &mut PastConfiguration,
         targets: &[AccessTarget],
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError> {
-        past::visit_holders(*self, reader, targets, visit)
+        past::visit_holders(*self, reader, past_configuration, targets, visit)
     }
 
     fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String> {

@@ -336,6 +336,39 @@ async fn deleted_mounts_and_keys_are_named_as_unknown() {
 }
 
 #[tokio::test]
+async fn a_moved_secret_is_traced_to_its_name_of_that_time() {
+    let mut site = Site::start().await;
+    site.changes(
+        r#"
+        secret/data/first {"data": {"a": "b"}}
+        native/store/move {"secret": "first", "to": "second"}
+    "#,
+    )
+    .await;
+    let time_ms = Some(site.mark_ms().await);
+    site.changes(
+        r#"
+        native/store/move {"secret": "second", "to": "third"}
+        native/store/move {"secret": "third", "to": "app/last"}
+        secret/data/young {"data": {"a": "b"}}
+        native/store/move {"secret": "young", "to": "app/young"}
+    "#,
+    )
+    .await;
+    for secret in ["app/last", "app/*"] {
+        let mut request = about_secret(secret);
+        request.selection.until_ms = time_ms;
+        let (_, summary) = report::<AccessRow>(&site.cluster.client(), &request).await;
+        let notices = summary.notices.concat();
+        assert!(
+            notices.contains("secret/second was moved to secret/app/last later")
+                && notices.matches("was moved to").count() == 1,
+            "{notices}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn what_logins_reported_is_reconstructed_or_unknown() {
     let (mut site, signer) = (Site::start().await, Signer::rsa("one"));
     site.changes(&format!(r#"

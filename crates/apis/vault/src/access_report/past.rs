@@ -8,7 +8,7 @@ use crate::{
 };
 use conclave_api::{
     AppState,
-    past::{KeepAlive, PastReader},
+    past::{KeepAlive, PastConfiguration, PastReader},
     secret_access::{AccessTarget, AccessVisitor, unknown_rows},
 };
 use conclave_service::{
@@ -33,6 +33,7 @@ type UnknownHolder = (String, &'static str);
 pub(super) fn visit_holders(
     backends: Backends,
     reader: &PastReader<'_>,
+    past: &mut PastConfiguration,
     targets: &[AccessTarget],
     visit: &mut AccessVisitor<'_>,
 ) -> Result<(), OperationError> {
@@ -44,7 +45,7 @@ pub(super) fn visit_holders(
         if requests.is_empty() {
             continue;
         }
-        let (holders, unknowns) = read(backends, reader, &namespace, &mut || visit(Vec::new()))?;
+        let (holders, unknowns) = read(backends, reader, past, &namespace, &mut || visit(Vec::new()))?;
         let evaluator = Evaluator {
             app,
             runtime: &runtime,
@@ -70,6 +71,7 @@ pub(super) fn visit_holders(
 fn read(
     backends: Backends,
     reader: &PastReader<'_>,
+    past: &mut PastConfiguration,
     namespace: &Namespace,
     keep_alive: &mut KeepAlive<'_>,
 ) -> Result<(PastHolders, Vec<UnknownHolder>), OperationError> {
@@ -81,14 +83,14 @@ fn read(
         let roles = read_roles(app, backends, located_mount, keep_alive)?;
         current_roles.insert(located_mount.mount.accessor.clone(), roles);
     }
-    let past = reader.configuration(keep_alive)?;
+    reader.update(past, keep_alive)?;
     if past.gaps.iter().any(|gap| reader.is_inside(gap)) {
         let message = "the history of that time was pruned while the report ran";
         return Err(OperationError::Invalid(message.to_owned()));
     }
     let login_engine = |name: &str| backends.by_name(name, true).map(|backend| backend.engine);
     let mounts = past.mounts(namespace, current_mounts, &login_engine);
-    permissions.roll_back(&past, &mounts)?;
+    permissions.roll_back(past, &mounts)?;
     let (mut roles, mut unknowns) = (HashMap::new(), Vec::new());
     for located_mount in mounts.iter().filter(|mount| mount.mount.engine.is_login()) {
         let accessor = &located_mount.mount.accessor;
@@ -102,7 +104,7 @@ fn read(
         };
         roles.insert(
             accessor.clone(),
-            past_roles::roll_back(mount_roles, located_mount, &past)?,
+            past_roles::roll_back(mount_roles, located_mount, past)?,
         );
     }
     for name in permissions.undecidable_policies() {

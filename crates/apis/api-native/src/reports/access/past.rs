@@ -7,7 +7,10 @@ use conclave_api::{
     secret_access::{AccessTarget, unknown_rows},
 };
 use conclave_audit_search::{MountDirectory, Selector};
-use conclave_cluster::{model::SecretChangeKind, state::HistoryLane};
+use conclave_cluster::{
+    model::{SecretChangeKind, SecretId},
+    state::HistoryLane,
+};
 use conclave_proto::{history::HistoryGap, reports::ReportSummary, store::Location};
 use conclave_reports::{ReportError, ReportOutput};
 use conclave_service::{
@@ -58,7 +61,7 @@ pub(super) fn report(
     let reader = PastReader { app, reader, time_ms };
     let mut secrets = current_secrets(app, selector, output)?;
     let mut keep_alive = || output.keep_alive().map_err(|_| OperationError::Overloaded);
-    let past = reader.configuration(&mut keep_alive)?;
+    let mut past = reader.configuration(&mut keep_alive)?;
     let blind_gaps: Vec<_> = past.gaps.iter().filter(|gap| reader.is_inside(gap)).collect();
     let mut findings = Findings::default();
     let mut targets = if blind_gaps.is_empty() {
@@ -78,7 +81,8 @@ pub(super) fn report(
     targets.sort_by(|target, other| target.path.cmp(&other.path));
     write_rows(selector, &targets, output, &mut |visit| {
         if targets.iter().any(|target| target.mount.is_some()) {
-            app.policy_access.visit_past_holders(&reader, &targets, visit)?;
+            app.policy_access
+                .visit_past_holders(&reader, &mut past, &targets, visit)?;
         }
         let unknowns = findings
             .unknowns
@@ -172,6 +176,8 @@ fn roll_back_secrets(
     };
     // A destruction does not show whether the secret was scheduled for deletion. Its previous event does.
     let mut destroyed_secrets = BTreeMap::new();
+    // The selected names that secrets got later, by a move from outside the selection.
+    let mut later_names: BTreeMap<SecretId, FullName> = BTreeMap::new();
     let mut visit = |event: DecryptedEvent| {
         let ChangedObject::Secret {
             name,
@@ -192,11 +198,8 @@ fn roll_back_secrets(
             };
         }
         if let Some(new_name) = new_name.filter(|name| selector.matches_secret(name)) {
-            if !selector.matches_secret(&name) && findings.notices.len() < SECRETS_MAX {
-                let [from, to] = [&name, &new_name].map(|name| selector.mounts().redacted_path_of(name));
-                findings.notices.push(format!(
-                    "{from} was moved to {to} later. Select its earlier name for the access to it."
-                ));
+            if !selector.matches_secret(&name) && later_names.len() < SECRETS_MAX {
+                later_names.entry(change.id).or_insert_with(|| new_name.clone());
             }
             secrets.insert(new_name, false);
         }
@@ -209,14 +212,13 @@ fn roll_back_secrets(
         ControlFlow::Continue(())
     };
     let mut is_cut = false;
-    let mut after_stretch = |record_count| {
+    let mut after_stretch = |record_count: usize| -> Result<ControlFlow<()>, OperationError> {
         keep_alive()?;
-        is_cut = record_count >= SECRET_RECORDS_MAX;
-        Ok(if is_cut {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        })
+        if record_count < SECRET_RECORDS_MAX {
+            return Ok(ControlFlow::Continue(()));
+        }
+        is_cut = true;
+        Ok(ControlFlow::Break(()))
     };
     let gaps = reader.scan(
         &[HistoryLane::Secrets],
@@ -224,6 +226,15 @@ fn roll_back_secrets(
         &mut visit,
         &mut after_stretch,
     )?;
+    for (id, past_name) in past_names(reader, &later_names, &mut after_stretch)? {
+        if !selector.matches_secret(&past_name) {
+            let [from, to] =
+                [&past_name, &later_names[&id]].map(|name| selector.mounts().redacted_path_of(name));
+            findings.notices.push(format!(
+                "{from} was moved to {to} later. Select its earlier name for the access to it."
+            ));
+        }
+    }
     secrets.extend(destroyed_secrets.into_values().map(|name| (name, true)));
     findings
         .unknowns
@@ -235,6 +246,36 @@ fn roll_back_secrets(
         findings.add("history:limit", reason);
     }
     Ok(())
+}
+
+/// The names that these secrets had at the time, if they existed. It follows their IDs, so any number of moves takes one scan.
+fn past_names(
+    reader: &PastReader<'_>,
+    later_names: &BTreeMap<SecretId, FullName>,
+    after_stretch: &mut dyn FnMut(usize) -> Result<ControlFlow<()>, OperationError>,
+) -> Result<BTreeMap<SecretId, FullName>, OperationError> {
+    let mut names = BTreeMap::new();
+    let mut visit = |event: DecryptedEvent| {
+        if let ChangedObject::Secret { name, change, .. } = event.object
+            && later_names.contains_key(&change.id)
+        {
+            if change.is_new {
+                names.remove(&change.id);
+            } else {
+                names.insert(change.id, name);
+            }
+        }
+        ControlFlow::Continue(())
+    };
+    if !later_names.is_empty() {
+        reader.scan(
+            &[HistoryLane::Secrets],
+            (reader.time_ms, None),
+            &mut visit,
+            after_stretch,
+        )?;
+    }
+    Ok(names)
 }
 
 /// The secrets that existed or, if there is none, those that are named exactly.
