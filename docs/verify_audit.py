@@ -158,10 +158,16 @@ def earliest_date_of(corrections, time):
     return min([date_of(corrections, time)] + starts)
 
 
+def dates_of(head):
+    """A header's period, which is in logged times, as dates."""
+    corrections, since = listed(head["checkpoint"], "corrected"), head.get("since_ms", 0)
+    return since and date_of(corrections, since - 1) + 1, date_of(corrections, head.get("until_ms", float("inf")))
+
+
 def find_gaps(head, logs, origin, entries):
     """Describes what a bundle cannot show, however complete it is. `entries` are its proven leaf indexes and logged times."""
     corrections = listed(head["checkpoint"], "corrected")
-    since, until, gaps = head.get("since_ms", 0), head.get("until_ms", float("inf")), []
+    (since, until), gaps = dates_of(head), []
     restores = [int(records) for log, records in logs.items() if log != origin]
     for position, records in enumerate(restores):
         # A checkpoint lists 16 restores at most, so the oldest of 16 stands for all earlier ones.
@@ -182,12 +188,12 @@ def find_gaps(head, logs, origin, entries):
 def verify_selection(key, members, allow_pruned):
     """Verifies that the file has every secret that the cluster found for a selection, according to the receipts."""
     selection, found = json.loads(key)[0], len({(store, secret) for store, secret, _, _ in members})
-    name, gone = selection["description"], max(gone for _, _, gone, _ in members)
+    name, (gone, gone_date) = selection["description"], max(gone for _, _, gone, _ in members)
     is_pruned = selection["scanned"] and gone > 0 and gone >= (selection["since_ms"] or 0)
     if found != selection["secrets"]:
         print(f"{name} matched {selection['secrets']} secrets, but the file has {found} of them")
     elif is_pruned:
-        print(f"{name} may match more than these {found} secrets: the log was pruned up to {gone}")
+        print(f"{name} may match more than these {found} secrets: the log was pruned up to {gone_date}")
     elif all(is_whole for *_, is_whole in members):
         print(f"all secrets that the cluster found for {name} at {selection['time_ms']}: {found}")
     return found == selection["secrets"] and (allow_pruned or not is_pruned)
@@ -230,10 +236,8 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         _, _, _, _, time, action, outcome, _, place, _, _, _, _, attempts, count, before, commitment = PREIMAGE.unpack(preimage)
         if (line["time_ms"], line["action"], line["outcome"]) != (time, ACTIONS[action], OUTCOMES[outcome]):
             faults.append(f"record {number} was re-dated, or its action or outcome altered")
-        time = date(time)
         is_neighbour = not since <= time < until
-        # A writer that knows no corrections takes the start for a logged time, and so begins early.
-        outside[time >= until] += is_neighbour and not time < since <= line["time_ms"]
+        outside[time >= until] += is_neighbour
         is_selected = ACTIONS[action] in actions and OUTCOMES[outcome] in outcomes
         selected += is_selected and not is_neighbour
         plain = {}
@@ -254,9 +258,9 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         if "repeated_reads" in plain and is_selected and not is_neighbour and OUTCOMES[outcome] == "done":
             window_reads.append(plain.get("attempts", attempts))
         commitments.add(commitment)
-        proven.append((number, line["time_ms"]))
+        proven.append((number, time))
         seen.append((count if secret else number, time, place, leaf, before))
-    about = f"{since} to {until}" + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
+    about = "{} to {}".format(*dates_of(head)) + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
     if key_calls:
         about += f" ({len(key_calls)} are uses of keys and count {sum(key_calls)} calls; a window's last calls may be uncounted)"
     if window_reads:
@@ -274,7 +278,7 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
     leaves, losses = {position: number for (position, *_), (number, _) in zip(seen, proven)}, []
     for first, end, first_ms, last_ms in lost:
         is_in_part = first < part["end"] and part["start"] < end
-        if (is_in_part or "leaves" not in head) and since <= date(last_ms) and date(first_ms) < until:
+        if (is_in_part or "leaves" not in head) and since <= last_ms and first_ms < until:
             gaps.append(f"records {first} to {end - 1} were recorded as lost")
             all_gaps.append(gaps[-1])
             losses += gaps[-1:] if is_in_part and not secret else []
@@ -302,13 +306,13 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         elif first[0] != skip(1 if secret else part["start"]) and not is_pruned:
             faults.append(f"records before {first[0]} are missing")
         if "leaves" not in head:
-            gone = date(PREIMAGE.unpack(pruned)[4] if is_pruned else 0 if secret else gone_until_ms)
+            gone = PREIMAGE.unpack(pruned)[4] if is_pruned else 0 if secret else gone_until_ms
     if last[1] < until:  # likewise for the end of the range
         proof = decoded(head.get("place_proof", []))
         if secret and root_of_places(last[2], last[0], last[3], proof) != places or not secret and not last[0] < part["end"] <= skip(last[0] + 1):
             faults.append("the last record is missing")
     faults += [] if options.allow_lost else losses
-    is_pruned = gone and gone >= since
+    is_pruned, gone = gone and gone >= since, gone and date(gone)
     if is_pruned and not options.allow_pruned:
         faults.append(f"records up to {gone} were pruned, or were written before the log had proofs")
     receipts = [open_receipt(line, head, store, size, root) for line in scope.get("receipts", [])]
@@ -317,7 +321,7 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
     receipts = [receipt for receipt in receipts if receipt]
     for receipt in receipts:
         key = json.dumps([receipt["selection"], actions, outcomes], sort_keys=True)
-        selections.setdefault(key, []).append((store, secret, date(gone_until_ms), not faults))
+        selections.setdefault(key, []).append((store, secret, (gone_until_ms, date(gone_until_ms)), not faults))
     # Only a receipt proves the path of another mount. Several mounts can have had it, so the accessor is printed too.
     path = receipts[0]["path"] if receipts else f"secret/{secret}" if store == "secret" else json.dumps(secret)
     name = "all" if not secret else path if store == "secret" else f"{path} (mount {store})"

@@ -17,6 +17,27 @@ impl Client {
     /// # Errors
     /// A filter cannot match, or more than [`ExportPlanRequest::SECRETS_MAX`] secrets match.
     pub async fn audit_export_plan(&self, request: &ExportPlanRequest) -> Result<ExportPlan, ClientError> {
+        self.post_export_plan("audit/export/plan", request).await
+    }
+
+    /// Like [`Self::audit_export_plan`], but the receipts have the period in state time, as a bundle's header does. That
+    /// differs from the selections' dates after a correction of the cluster's time.
+    ///
+    /// # Errors
+    /// As for [`Self::audit_export_plan`].
+    pub async fn audit_export_plan_in_state_time(
+        &self,
+        request: &ExportPlanRequest,
+    ) -> Result<ExportPlan, ClientError> {
+        self.post_export_plan("audit/export/plan?state_time_receipts=true", request)
+            .await
+    }
+
+    async fn post_export_plan(
+        &self,
+        path: &str,
+        request: &ExportPlanRequest,
+    ) -> Result<ExportPlan, ClientError> {
         let is_exact = |selection: &AuditSelection| {
             !selection.all_mounts && selection.secret.iter().all(|name| !name.contains('*'))
         };
@@ -31,7 +52,7 @@ impl Client {
         if !is_quick && request.timeout_ms.is_none() {
             request.timeout_ms = u64::try_from((self.timeout() * 9 / 10).as_millis()).ok();
         }
-        let plan = self.post_json("audit/export/plan", &request, repetition).await;
+        let plan = self.post_json(path, &request, repetition).await;
         plan.map_err(ClientError::of_reading)
     }
 

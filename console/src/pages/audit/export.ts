@@ -77,7 +77,9 @@ export class AuditExport {
   /** One bundle per secret, under one checkpoint. */
   async #writeSecrets(): Promise<void> {
     const { actions: _actions, outcome, secret = "*", ...others } = this.#selection;
-    const plan = await this.#post<ExportPlan>("audit/export/plan", { selections: [{ ...others, secret }] });
+    const plan = await this.#post<ExportPlan>("audit/export/plan?state_time_receipts=true", {
+      selections: [{ ...others, secret }],
+    });
     const { gaps = [] } = plan;
     // The plan does not know the outcome.
     const hiddenOutcomes: Partial<Record<string, string>> = { aggregated: "denied", window: "done" };
@@ -105,15 +107,16 @@ export class AuditExport {
     }
   }
 
-  async #writeComplete({ size, checkpoint }: SignedCheckpoint, header: BundleHeader): Promise<void> {
-    const { since_ms, until_ms } = this.#selection;
-    const { secret, scope } = header;
+  async #writeComplete({ size }: SignedCheckpoint, header: BundleHeader): Promise<void> {
+    // The route takes the start as a state time, and the end as a date.
+    const { until_ms } = this.#selection;
+    const { secret, since_ms, scope } = header;
     const { actions, outcome } = scope;
     // In a secret's bundle, one entry stays opened even if it is not selected: it shows which secret this is.
     let needsName = secret !== undefined;
     let [cursor, count, lastLeaf]: [string | undefined, number, number | undefined] = [undefined, 0, undefined];
     do {
-      const request = { size, secret, since_ms: since_ms && stateTimeMs(checkpoint, since_ms), until_ms, cursor };
+      const request = { size, secret, since_ms, until_ms, cursor };
       const page: RecordPage = scope.store
         ? await this.#post("audit/export/secret", { store: scope.store, page: request })
         : await this.#post("audit/export", request);
@@ -166,7 +169,9 @@ export class AuditExport {
     if (prunedUntilMs > 0 && prunedUntilMs >= startMs) this.prunedUntilMs = prunedUntilMs;
     if (unsigned_by.length > 0) this.notices.push(`The checkpoint is not signed by ${unsigned_by.join(", ")}.`);
     const scope = { actions: actions && [...new Set(actions.map(leafAction))], outcome };
-    return { conclave_audit_bundle: 1, checkpoint, since_ms, until_ms, scope };
+    // Verifiers compare the header's period with the entries' state times.
+    const period = { since_ms: since_ms && startMs, until_ms: until_ms && stateTimeMs(checkpoint, until_ms) };
+    return { conclave_audit_bundle: 1, checkpoint, ...period, scope };
   }
 
   async *#search(selection: Selection, newest_first: boolean) {

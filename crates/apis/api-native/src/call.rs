@@ -156,6 +156,19 @@ impl Call {
     }
 }
 
+/// Reads an option that is in the query because an older node rejects a body with an unknown field.
+pub(super) fn query_flag(uri: &hyper::Uri, name: &str) -> Result<bool, NativeError> {
+    let mut pairs = uri.query().unwrap_or_default().split('&');
+    match pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')) {
+        None | Some("false") => Ok(false),
+        Some("true") => Ok(true),
+        Some(_) => {
+            let message = format!("invalid request: {name} must be true or false");
+            Err(NativeError::new(ErrorCode::InvalidRequest, message))
+        }
+    }
+}
+
 /// The timeout of a cluster operation.
 pub(super) fn operation_timeout(timeout_ms: Option<u64>, default: Duration) -> Duration {
     timeout_ms.map_or(default, Duration::from_millis).min(TIMEOUT_MAX)

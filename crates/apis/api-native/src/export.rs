@@ -3,7 +3,7 @@
 
 use super::{
     audit::invalid_field,
-    call::{Call, Json, operation_timeout},
+    call::{Call, Json, operation_timeout, query_flag},
     errors::NativeError,
     proofs::{checkpoint_message, export_page},
 };
@@ -21,6 +21,7 @@ use conclave_proto::{
 };
 use conclave_service::operations::{ExportedSecret, OperationError};
 use conclave_types::name::{FullName, Pattern, SecretName, StorePath};
+use hyper::Uri;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
@@ -31,7 +32,8 @@ const SECRETS_MAX: usize = ExportPlanRequest::SECRETS_MAX;
 /// The number of selections that are checked for renamed and deleted secrets.
 const HISTORY_NOTICES_MAX: usize = 16;
 
-pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
+pub(super) async fn plan(uri: Uri, call: Call) -> Result<Json<ExportPlan>, NativeError> {
+    let converts_period = query_flag(&uri, "state_time_receipts")?;
     let request: ExportPlanRequest = call.parse_body()?;
     if !(1..=SECRETS_MAX).contains(&request.selections.len()) {
         let reason = format!("must have 1 to {SECRETS_MAX} elements");
@@ -70,8 +72,15 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
             true => snapshot.export_gaps(&selectors)?,
             false => snapshot.export_gaps(&whole_mounts(&selections, &selector)?)?,
         };
-        match_all(&snapshot, &selections, &selector, &selectors, search_deadline)
-            .map(|matches| (matches, history, gaps))
+        match_all(
+            &snapshot,
+            &selections,
+            &selector,
+            &selectors,
+            converts_period,
+            search_deadline,
+        )
+        .map(|matches| (matches, history, gaps))
     });
     let interruption_error = |_| OperationError::Damaged("the query was interrupted".to_owned());
     let ((secrets, matches), history, gaps) = match_task.await.map_err(interruption_error)??;
@@ -170,16 +179,26 @@ fn whole_mounts(selections: &[AuditSelection], common: &Selector) -> Result<Vec<
 }
 
 /// Returns the secrets that match any selection, with their receipts, and the number of matches of each.
+///
+/// A receipt's period must equal that in the bundle's header, which is in state time. A client of 0.4 puts the dates there
+/// unconverted, and so begins early after a correction of the time.
 fn match_all(
     snapshot: &LogSnapshot,
     selections: &[AuditSelection],
     selector: &Selector,
     resolved_selectors: &[Selector],
+    converts_period: bool,
     deadline: Instant,
 ) -> Result<(Vec<ExportedSecret>, Vec<u64>), OperationError> {
     let mut secrets = BTreeMap::<FullName, BTreeSet<String>>::new();
     let (mut matches, mut total) = (Vec::new(), 0);
+    let calendar = snapshot.view().calendar();
     for (position, selection) in selections.iter().enumerate() {
+        let mut period_ms = [selection.since_ms, selection.until_ms];
+        if converts_period {
+            period_ms = period_ms.map(|date_ms| calendar.state_bound_ms(date_ms));
+        }
+        let [since_ms, until_ms] = period_ms;
         let secret_selector = match resolved_selectors.get(position) {
             Some(selector) => selector.clone(),
             None => selector.with_secret(selection.secret.as_deref().unwrap_or_default())?,
@@ -188,7 +207,13 @@ fn match_all(
         let is_scan = exact_names.is_none();
         let names = match exact_names {
             Some(names) => with_history(snapshot, names)?,
-            None => scan_names(snapshot, selection, &secret_selector, deadline)?,
+            None => scan_names(
+                snapshot,
+                calendar.date_bound_ms(since_ms),
+                selection.until_ms,
+                &secret_selector,
+                deadline,
+            )?,
         };
         let path_note = if secret_selector.has_secret_path() {
             ", and as a full path"
@@ -201,10 +226,10 @@ fn match_all(
         }
         let selection_match = SelectionMatch {
             description: describe(selection) + path_note,
-            since_ms: selection.since_ms,
-            until_ms: selection.until_ms,
+            since_ms,
+            until_ms,
             index: snapshot.view().applied_index().unwrap_or_default(),
-            time_ms: snapshot.view().calendar().date_ms(snapshot.view().time_ms()),
+            time_ms: calendar.date_ms(snapshot.view().time_ms()),
             scanned: is_scan,
             secrets: names.len() as u64,
         };
@@ -245,18 +270,19 @@ fn with_history(
     Ok(names)
 }
 
-/// The matching names that have an entry in the selected period.
+/// The matching names that have an entry in a period of dates.
 fn scan_names(
     snapshot: &LogSnapshot,
-    selection: &AuditSelection,
+    since_ms: Option<u64>,
+    until_ms: Option<u64>,
     selector: &Selector,
     deadline: Instant,
 ) -> Result<BTreeSet<FullName>, OperationError> {
     let audited_names = AuditedNames {
         view: snapshot.view(),
         keyring: snapshot.keyring(),
-        since_ms: selection.since_ms,
-        until_ms: selection.until_ms,
+        since_ms,
+        until_ms,
     };
     let stores: Vec<Option<&StorePath>> = match selector.stores() {
         Some(stores) => stores.iter().map(Some).collect(),

@@ -22,7 +22,7 @@ pub struct BundleHeader {
     /// The secret whose entries the bundle holds. Absent: all entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
-    /// The start, in Unix milliseconds. Absent: from the first entry.
+    /// The start, in state time like the entries' `time_ms`. Absent: from the first entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_ms: Option<u64>,
     /// The exclusive end. Absent: up to the checkpoint.
@@ -110,7 +110,7 @@ pub struct ExportReceipt {
 pub struct SelectionMatch {
     /// The namespace, mount and name or pattern that were requested.
     pub description: String,
-    /// The start of the requested time range, in Unix milliseconds.
+    /// The start of the requested time range, as in the bundle's header.
     pub since_ms: Option<u64>,
     /// Its exclusive end.
     pub until_ms: Option<u64>,

@@ -7,12 +7,13 @@ use crate::{
     scan::LogSnapshot,
     selector::{KeyMatch, Selector},
 };
-use conclave_audit::{AuditEntry, KEY_WINDOW_MS, PlainRecord, format_time_ms, lost_gap, misdated_gaps};
+use conclave_audit::{
+    AuditEntry, KEY_WINDOW_MS, PlainRecord, SearchedPeriod, format_time_ms, last_retained_ms, lost_gap,
+};
 use conclave_cluster::{
     audit::lost_ranges,
     model::{Action, AuditRecord, OutcomeKind},
     state::{AuditFilter, RestorePoint},
-    time::{Clocks, SystemClocks},
 };
 use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
@@ -33,7 +34,7 @@ const AGGREGATION_DELAY_MS: u64 = 310_000;
 const KEY_COUNT_DELAY_MS: u64 = KEY_WINDOW_MS + 15_000;
 
 /// The gaps of the log itself, whatever is selected.
-fn of_log(log: &LogSnapshot) -> io::Result<Vec<AuditGap>> {
+fn of_log(log: &LogSnapshot, period: &SearchedPeriod<'_>) -> io::Result<Vec<AuditGap>> {
     let restores = log.view.restore_points()?;
     let omitted_count = restores.len().saturating_sub(RESTORES_MAX);
     let mut gaps: Vec<AuditGap> = lost_ranges(&log.view)?
@@ -43,6 +44,7 @@ fn of_log(log: &LogSnapshot) -> io::Result<Vec<AuditGap>> {
     for (position, restore) in restores.iter().enumerate().skip(omitted_count) {
         gaps.push(restore_gap(
             log,
+            period,
             restore,
             omitted_count > 0 && position == omitted_count,
         )?);
@@ -65,18 +67,11 @@ pub(crate) fn of_selector(log: &LogSnapshot, selector: &Selector) -> io::Result<
     gaps.extend(late_denials(log, selector)?);
     gaps.extend(earlier_key_windows(log, selector)?);
     gaps.extend(read_windows::gap(log, selector)?);
-    let calendar = log.view.calendar();
+    let period = SearchedPeriod::new(&log.cluster, &log.view, selector.since_ms, selector.until_ms)?;
     let dated_gaps = gaps.into_iter().map(|gap| dated(log, gap));
-    let mut gaps = Vec::from_iter(of_log(log)?.into_iter().chain(dated_gaps));
-    let [since_ms, until_ms] =
-        [selector.since_ms, selector.until_ms].map(|time_ms| calendar.date_bound_ms(time_ms));
-    gaps.retain(|gap| gap.overlaps(since_ms, until_ms));
-    // A period that starts in the future does not end now: it is a search for wrong dates.
-    let now_ms = calendar
-        .now_ms(log.view.time_ms())
-        .max(SystemClocks::default().wall_ms());
-    let until_ms = until_ms.or((since_ms > Some(now_ms)).then_some(u64::MAX));
-    gaps.extend(misdated_gaps(calendar, since_ms, until_ms));
+    let mut gaps = Vec::from_iter(of_log(log, &period)?.into_iter().chain(dated_gaps));
+    gaps.retain(|gap| period.overlaps(gap));
+    gaps.extend(period.misdated_gaps());
     Ok(gaps)
 }
 
@@ -238,17 +233,15 @@ fn earlier_key_windows(log: &LogSnapshot, selector: &Selector) -> io::Result<Opt
 }
 
 /// The period from the last entry that a restore retained to the restore.
-fn restore_gap(log: &LogSnapshot, restore: &RestorePoint, has_earlier: bool) -> io::Result<AuditGap> {
+fn restore_gap(
+    log: &LogSnapshot,
+    period: &SearchedPeriod<'_>,
+    restore: &RestorePoint,
+    has_earlier: bool,
+) -> io::Result<AuditGap> {
     let (tree, calendar) = (log.view.audit_tree()?, log.view.calendar());
-    let mut since_ms = None;
-    if let Some(leaf) = restore.records.checked_sub(1).filter(|_| !has_earlier)
-        && let Some(key) = tree.record_of(leaf)?
-    {
-        since_ms = log
-            .view
-            .audit_record(key)?
-            .map(|record| calendar.earliest_date_ms(record.time_ms));
-    }
+    let retained_ms = last_retained_ms(&log.view, restore)?.filter(|_| !has_earlier);
+    let since_ms = retained_ms.map(|retained_ms| period.earliest_date_ms(retained_ms));
     let restored_ms = log.view.restored_ms(restore)?;
     let until_ms = calendar.ordered_date_ms(restored_ms).max(since_ms.unwrap_or(0));
     let mut note = None;
@@ -274,7 +267,7 @@ fn restore_gap(log: &LogSnapshot, restore: &RestorePoint, has_earlier: bool) -> 
         |since_ms| format!("between {} and then", format_time_ms(since_ms)),
     );
     let time = format_time_ms(until_ms);
-    let is_misdated = calendar.earliest_date_ms(restored_ms) < calendar.ordered_date_ms(restored_ms);
+    let is_misdated = period.earliest_date_ms(restored_ms) < calendar.ordered_date_ms(restored_ms);
     let at = if is_misdated { "no later than" } else { "at" };
     let text =
         format!("the cluster was {event} {at} {time}, so entries that were logged {lost_period} may be lost");

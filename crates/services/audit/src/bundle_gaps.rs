@@ -3,7 +3,10 @@
 //! Only the signed checkpoint and the entries are used, so the author of a bundle cannot leave a gap out. A gap is
 //! reported unless the entries prove that it is outside the bundle's period.
 
-use super::{Checkpoint, Log, misdated_gaps};
+use super::{
+    Checkpoint, Log,
+    misdated::{header_dates, misdated_gaps},
+};
 use conclave_cluster::model::Calendar;
 use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
@@ -61,7 +64,8 @@ impl BundleGaps {
             // The oldest one that is listed stands for those that are not.
             self.restores[0].since_ms = None;
         }
-        let mut gaps = misdated_gaps(&self.calendar, header.since_ms, header.until_ms);
+        let (since_ms, until_ms) = header_dates(&self.calendar, header);
+        let mut gaps = misdated_gaps(&self.calendar, since_ms, until_ms);
         for restore in self.restores {
             let records = restore.records;
             let text = format!(
@@ -70,9 +74,7 @@ impl BundleGaps {
             );
             let gap = AuditGap::new(GapKind::Restore, text).during(restore.since_ms, restore.until_ms);
             let leaves = header.leaves.as_ref();
-            if leaves.is_none_or(|leaves| leaves.contains(&records))
-                && gap.overlaps(header.since_ms, header.until_ms)
-            {
+            if leaves.is_none_or(|leaves| leaves.contains(&records)) && gap.overlaps(since_ms, until_ms) {
                 gap.add_to(&mut gaps);
             }
         }

@@ -1,6 +1,9 @@
 //! Checks that a file of bundles has every secret that its export selected, according to the receipts.
 
-use super::verify::{Fault, Report};
+use super::{
+    Checkpoint,
+    verify::{Fault, Report},
+};
 use conclave_proto::bundle::SelectionMatch;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,9 +34,14 @@ impl ExportedSelection {
         let selections = groups.into_iter().map(|((selection, ..), bundles)| {
             let members = || bundles.iter().map(|position| &reports[*position]);
             let secrets: BTreeSet<_> = members().map(|report| (&report.store, &report.secret)).collect();
-            let gone_ms = members().map(|report| report.checkpoint.gone_until_date_ms());
-            let is_in_period = |until_ms: &u64| *until_ms > 0 && selection.since_ms.unwrap_or(0) <= *until_ms;
-            let pruned_until_ms = gone_ms.max().filter(is_in_period).filter(|_| selection.scanned);
+            let checkpoints = members().map(|report| &report.checkpoint);
+            let pruned_until_ms = checkpoints
+                .filter(|checkpoint| {
+                    selection.scanned
+                        && checkpoint.roots.gone_until_ms >= selection.since_ms.unwrap_or(0).max(1)
+                })
+                .map(Checkpoint::gone_until_date_ms)
+                .max();
             Self {
                 matched: selection.clone(),
                 found: secrets.len() as u64,

@@ -46,6 +46,7 @@
 //! | `archive` | a directory of consecutive bundles |
 //! | `lost` | the ranges that were recorded as lost, in checkpoints and results |
 //! | `misdated` | corrections of the cluster's time, in checkpoints and results |
+//! | `searched_period` | what a search misses because the cluster's time is or was wrong |
 //! | `mirror` | a copy of the Merkle tree as static files |
 //! | `tile_path` | the paths of tiles, in a mirror and in the API |
 //! | `capacity` | forecast of when the audit log is full |
@@ -92,6 +93,7 @@ pub mod read_windows;
 mod redaction;
 mod repeated_reads;
 pub mod request_entries;
+mod searched_period;
 mod signatures;
 mod tile_path;
 pub mod vault_entries;
@@ -126,9 +128,8 @@ pub use exported_selection::ExportedSelection;
 pub use forged_records::CommitmentCache;
 pub use key_use::{KEY_COUNTS_NOTICE, KEY_WINDOW_MS, KeyUseDetails, proven_action};
 pub use log::{ContinuedLog, Log, log_name};
-pub use lost::{lost_fault, lost_gap};
+pub use lost::{last_retained_ms, lost_fault, lost_gap};
 pub use mirror::{Mirror, MirrorError, MirrorUpdate};
-pub use misdated::misdated_gaps;
 pub use node_key::{NodeKey, SignError};
 pub use plain_record::{NewRecord, OwnedSubject, PlainRecord, Subject, truncated_policies};
 pub use query::{AuditPage, AuditQuery};
@@ -136,6 +137,7 @@ pub use redaction::{REDACTED, redact_tokens};
 pub use repeated_reads::{
     CountedReads, READ_COUNT_DELAY_MS, READ_COUNTS_NOTICE, READ_WINDOW_MAX_S, RepeatedReadDetails,
 };
+pub use searched_period::SearchedPeriod;
 pub use signatures::{CheckpointSignatures, NodeSignatures, VerifierKeys};
 pub use tile_path::parse_tile_path;
 pub use verify::{Fault, KeyUseTotals, Report, Verifier, VerifyError, continuation_fault, format_time_ms};

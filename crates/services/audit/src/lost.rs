@@ -2,12 +2,27 @@
 //! them from entries that were removed from a bundle.
 
 use super::{Checkpoint, verify::Fault};
-use conclave_cluster::{audit::LostRange, model::Calendar};
+use conclave_cluster::{
+    audit::LostRange,
+    model::Calendar,
+    state::{RestorePoint, StateView},
+};
 use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     bundle::BundleHeader,
 };
-use std::ops::Range;
+use std::{io, ops::Range};
+
+/// The state time of the last entry that a restore or recovery retained, unless it is pruned. Entries after it may be lost.
+pub fn last_retained_ms(view: &StateView, restore: &RestorePoint) -> io::Result<Option<u64>> {
+    let Some(leaf) = restore.records.checked_sub(1) else {
+        return Ok(None);
+    };
+    let Some(key) = view.audit_tree()?.record_of(leaf)? else {
+        return Ok(None);
+    };
+    Ok(view.audit_record(key)?.map(|record| record.time_ms))
+}
 
 /// Describes a lost range as a gap.
 pub fn lost_gap(range: &LostRange, calendar: &Calendar) -> AuditGap {
@@ -35,7 +50,8 @@ pub(super) fn in_scope<'r>(
     checkpoint.lost.iter().filter(|range| {
         let leaves = header.leaves.as_ref();
         leaves.is_none_or(|leaves| overlaps(range, leaves))
-            && lost_gap(range, &checkpoint.calendar).overlaps(header.since_ms, header.until_ms)
+            && header.since_ms.unwrap_or(0) <= range.last_ms
+            && header.until_ms.is_none_or(|until_ms| range.first_ms < until_ms)
     })
 }
 

@@ -2,11 +2,30 @@
 //! can date entries and name these gaps offline.
 
 use conclave_cluster::model::{Calendar, TimeCorrection};
-use conclave_proto::audit_gap::{AuditGap, GapKind};
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    bundle::BundleHeader,
+};
 use conclave_types::time::format_time_ms;
 
+/// A bundle's period as dates. The header has state times, so this is the longest period whose entries are all between those.
+pub(super) fn header_dates(calendar: &Calendar, header: &BundleHeader) -> (Option<u64>, Option<u64>) {
+    let first_date_ms = |since_ms: u64| match since_ms.checked_sub(1) {
+        Some(before_ms) => calendar.ordered_date_ms(before_ms) + 1,
+        None => 0,
+    };
+    (
+        header.since_ms.map(first_date_ms),
+        calendar.date_bound_ms(header.until_ms),
+    )
+}
+
 /// The gaps of a period of dates that may lack misdated entries: those that were logged in it, or are dated in it.
-pub fn misdated_gaps(calendar: &Calendar, since_ms: Option<u64>, until_ms: Option<u64>) -> Vec<AuditGap> {
+pub(super) fn misdated_gaps(
+    calendar: &Calendar,
+    since_ms: Option<u64>,
+    until_ms: Option<u64>,
+) -> Vec<AuditGap> {
     let mut gaps = Vec::new();
     for correction in calendar.corrections() {
         let first_ms = correction.misdated_from_ms.saturating_sub(correction.offset_ms);

@@ -14,6 +14,7 @@ use super::{
     checkpoint::Checkpoint,
     log::ContinuedLog,
     lost::{self, lost_fault, lost_gap},
+    misdated::header_dates,
     plain_record::commitment,
     proven_action,
 };
@@ -51,7 +52,7 @@ pub struct Verifier {
     /// The number of entries before and after the requested time range. One neighbour is allowed on each
     /// side.
     neighbours: [u64; 2],
-    /// The number of other entries that are not selected.
+    /// The number of entries in the time range whose action or outcome is not selected.
     unselected_count: u64,
     /// Whether an opened entry has tied the secret's name to the name key that all entries share.
     is_named: bool,
@@ -127,7 +128,7 @@ const FAULTS_MAX: usize = 1000;
 #[derive(Clone, Copy)]
 struct VerifiedEntry {
     position: u64,
-    date_ms: u64,
+    time_ms: u64,
     name_key: Option<NameKey>,
     leaf_hash: [u8; HASH_BYTES],
     /// The leaf hash of the previous entry with the same name key.
@@ -267,6 +268,7 @@ impl Verifier {
         if let Some(fault @ Fault::Gone { until_ms }) = &allowed_gap {
             gaps.push(AuditGap::new(GapKind::Pruned, fault.to_string()).during(None, Some(*until_ms)));
         }
+        let (since_ms, until_ms) = header_dates(&self.checkpoint.calendar, &self.header);
         let skipped_count = self.unselected_count + self.neighbours.iter().sum::<u64>();
         Report {
             checkpoint: self.checkpoint,
@@ -276,8 +278,8 @@ impl Verifier {
             outcome: self.header.scope.outcome,
             partial: self.header.scope.partial,
             receipts,
-            since_ms: self.header.since_ms,
-            until_ms: self.header.until_ms,
+            since_ms,
+            until_ms,
             leaves: self.header.leaves,
             records: (self.positions.len() as u64).saturating_sub(skipped_count),
             key_uses: self.key_uses,
@@ -396,7 +398,7 @@ impl Verifier {
             } else {
                 leaf
             },
-            date_ms: self.checkpoint.calendar.ordered_date_ms(record.time_ms),
+            time_ms: record.time_ms,
             name_key: record.place,
             leaf_hash,
             previous_leaf: record.previous_leaf,
@@ -455,11 +457,6 @@ impl Verifier {
         let Some(side) = self.outside(time_ms) else {
             return;
         };
-        // A writer that knows no corrections takes the start for a state time, and so begins early.
-        if side == 0 && Some(time_ms) >= self.header.since_ms {
-            self.unselected_count += 1;
-            return;
-        }
         self.neighbours[side] += 1;
         if self.neighbours[side] > 1 {
             self.add_fault(Fault::OtherTime { leaf });
@@ -502,7 +499,9 @@ impl Verifier {
     /// Returns a fault if entries in the bundle's scope precede its first entry.
     fn missing_before(&self, first: &VerifiedEntry) -> Option<Fault> {
         let roots = &self.checkpoint.roots;
-        let until_ms = self.checkpoint.gone_until_date_ms();
+        let gone_fault = |time_ms: u64| Fault::Gone {
+            until_ms: self.checkpoint.calendar.ordered_date_ms(time_ms),
+        };
         let since_ms = self.header.since_ms.unwrap_or(0);
         // An altered entry can precede the first valid one.
         let position = self
@@ -514,17 +513,18 @@ impl Verifier {
             return is_missing.then(|| Fault::Missing(leaves.start..=position - 1));
         }
         let lowest = self.next_position(if self.secret.is_some() { 1 } else { roots.first });
-        if first.date_ms < since_ms {
+        if first.time_ms < since_ms {
             None
         } else if position > lowest {
             match self.pruned_before(first) {
                 Some(pruned_ms) if pruned_ms < since_ms => None,
-                Some(until_ms) => Some(Fault::Gone { until_ms }),
+                Some(pruned_ms) => Some(gone_fault(pruned_ms)),
                 None => Some(self.missing(lowest..=position - 1)),
             }
         } else {
+            let until_ms = roots.gone_until_ms;
             let is_gone = self.secret.is_none() && until_ms > 0 && since_ms <= until_ms;
-            is_gone.then_some(Fault::Gone { until_ms })
+            is_gone.then(|| gone_fault(until_ms))
         }
     }
 
@@ -532,8 +532,7 @@ impl Verifier {
     fn pruned_before(&self, first: &VerifiedEntry) -> Option<u64> {
         let Preimage(preimage) = self.header.pruned.as_ref()?;
         let (_, record) = parse_preimage(preimage).filter(|_| leaf_hash(preimage) == first.previous_leaf)?;
-        let is_pruned = record.time_ms <= self.checkpoint.roots.gone_until_ms;
-        is_pruned.then(|| self.checkpoint.calendar.ordered_date_ms(record.time_ms))
+        Some(record.time_ms).filter(|time_ms| *time_ms <= self.checkpoint.roots.gone_until_ms)
     }
 
     fn missing(&self, positions: RangeInclusive<u64>) -> Fault {
@@ -578,7 +577,7 @@ impl Verifier {
         if self
             .header
             .until_ms
-            .is_some_and(|until_ms| last.date_ms >= until_ms)
+            .is_some_and(|until_ms| last.time_ms >= until_ms)
         {
             return true;
         }
@@ -596,8 +595,7 @@ impl Verifier {
     }
 
     /// Returns 0 if the time is before the requested range, 1 if it is after, and `None` if it is inside.
-    fn outside(&self, state_ms: u64) -> Option<usize> {
-        let time_ms = self.checkpoint.calendar.ordered_date_ms(state_ms);
+    fn outside(&self, time_ms: u64) -> Option<usize> {
         let BundleHeader {
             since_ms, until_ms, ..
         } = self.header;

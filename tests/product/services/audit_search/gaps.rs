@@ -172,8 +172,68 @@ async fn after_a_correction_entries_are_dated_right_and_misdated_ones_are_found_
         assert!(entries.contains(&after_ms.to_string()), "{entries}");
         assert_eq!(entries.contains("secret/misdated"), has_gap, "{entries}");
     }
+    let [since, until, future] = [after_ms, after_ms + 1, after_ms + DAY_MS / 2]
+        .map(|time_ms| saturating_timestamp(time_ms).to_string());
+    let text = printed(&cluster, &["history", "--since", &future]);
+    assert!(text.contains("time was wrong"), "{text}");
+    for secrets in [&[][..], &["--secret", "a*"]] {
+        let verdicts = Verdicts::of(
+            &cluster,
+            &[&["--since", &since, "--until", &until], secrets].concat(),
+        );
+        assert_eq!(verdicts.json["since_ms"], after_ms, "{}", verdicts.json);
+        assert_period_suits_release_0_4(&file(&cluster, "bundle"));
+    }
+    // Such a bundle begins early, among the misdated entries.
     export_like_release_0_4(&cluster, after_ms).await;
-    Verdicts::of_last_bundle(&cluster, String::new()).assert_gap("time was wrong", false);
+    Verdicts::of_last_bundle(&cluster, String::new()).assert_gap("time was wrong", true);
+}
+
+/// That release compares the header's period with raw times, and allows one entry on each side. The bundle must have a put.
+fn assert_period_suits_release_0_4(path: &str) {
+    let bundle = fs::read_to_string(path).expect("a bundle");
+    let lines: Vec<Value> = bundle
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
+    let [since_ms, until_ms] =
+        ["since_ms", "until_ms"].map(|bound| lines[0][bound].as_u64().expect("a bound"));
+    let times = || lines.iter().filter_map(|line| line["time_ms"].as_u64());
+    assert!(
+        times().filter(|time_ms| *time_ms < since_ms).count() <= 1,
+        "{bundle}"
+    );
+    assert!(
+        times().filter(|time_ms| *time_ms >= until_ms).count() <= 1,
+        "{bundle}"
+    );
+    assert!(
+        lines
+            .iter()
+            .any(|line| line["action"] == "put" && line["time_ms"] == since_ms),
+        "{bundle}"
+    );
+}
+
+#[tokio::test]
+async fn the_gap_of_a_restore_in_history_begins_at_the_backup() {
+    let (mut cluster, root) = start().await;
+    root.put("db", json!({"password": "x"})).await;
+    root.get("secret/data/db").await.expect(200);
+    let read_ms = reads(&cluster, json!({"secret": "db"})).await.entries[0]
+        .entry
+        .time_ms;
+    let backup = back_up(&cluster);
+    restore(&mut cluster, &backup).await;
+
+    let until = saturating_timestamp(read_ms).to_string();
+    for (command, has_gap) in [
+        (&["history", "--until", &until][..], false),
+        (&["history"][..], true),
+    ] {
+        let text = printed(&cluster, command);
+        assert_eq!(text.contains("cluster was restored"), has_gap, "{text}");
+    }
 }
 
 #[tokio::test]
@@ -188,9 +248,19 @@ async fn a_restore_while_the_time_is_ahead_is_a_gap_of_the_real_period_that_it_l
     cluster.client().put("lost", b"x").await.expect("a put");
     let until = (Timestamp::now() + Duration::from_millis(1)).to_string();
     restore(&mut cluster, &backup).await;
-    cluster.succeed(&["cluster", "correct-time", "--yes"]);
 
     let period = ["--since", &since, "--until", &until];
+    for command in [&["audit", "list"][..], &["history"]] {
+        let text = printed(&cluster, &[command, &period].concat());
+        assert!(
+            text.contains("cluster was restored") && text.contains("time is ahead"),
+            "{text}"
+        );
+    }
+    let export = Verdicts::of(&cluster, &period).export;
+    assert!(export.contains("time is ahead"), "{export}");
+    cluster.succeed(&["cluster", "correct-time", "--yes"]);
+
     for command in [&["audit", "list"][..], &["history"]] {
         let text = printed(&cluster, &[command, &period].concat());
         assert!(text.contains("cluster was restored"), "{text}");

@@ -1,10 +1,13 @@
 //! The handler of the `exposure` report.
 
-use crate::{ExternalEffects, call::Call, errors::NativeError};
+use crate::{
+    ExternalEffects,
+    call::{Call, query_flag},
+    errors::NativeError,
+};
 use conclave_api::{ApiResponse, token_auth::SecretAccess};
 use conclave_certificates::ChainCheck;
 use conclave_cluster::model::Version;
-use conclave_proto::messages::ErrorCode;
 use conclave_reports::{ExposureOptions, ValueAccess, prepare_exposure_with};
 use conclave_service::operations::{ComparisonPermit, OperationError};
 use conclave_types::{grants::Action as Right, name::FullName};
@@ -16,7 +19,7 @@ pub(crate) async fn run(
     uri: Uri,
     call: Call,
 ) -> Result<ApiResponse, NativeError> {
-    let assesses_writes = assesses_writes(&uri)?;
+    let assesses_writes = query_flag(&uri, "assess_writes")?;
     let (request, permit) = super::begin(&call, "exposure").await?;
     let (app, caller) = (call.app.clone(), call.caller.clone());
     let chains = ChainCheck::new(&app).await?.for_verifiers();
@@ -40,19 +43,6 @@ pub(crate) async fn run(
         app.deadline(),
     );
     Ok(super::respond(permit, job.await?))
-}
-
-/// The option is in the query, because an older node rejects a body with an unknown field.
-fn assesses_writes(uri: &Uri) -> Result<bool, NativeError> {
-    let mut pairs = uri.query().unwrap_or_default().split('&');
-    match pairs.find_map(|pair| pair.strip_prefix("assess_writes=")) {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(_) => {
-            let message = "invalid request: assess_writes must be true or false";
-            Err(NativeError::new(ErrorCode::InvalidRequest, message))
-        }
-    }
 }
 
 /// The permissions of the report's caller on secrets: its policies if it has a token, and otherwise its grants.

@@ -2,10 +2,10 @@
 
 use conclave_audit::{Checkpoint, format_time_ms};
 
-/// The time up to which the log was pruned at a checkpoint, if that is within a period that starts at `since_ms`.
+/// The date up to which the log was pruned at a checkpoint, if that is within a period that starts at the state time `since_ms`.
 pub(super) fn pruned_until_ms(checkpoint: &Checkpoint, since_ms: Option<u64>) -> Option<u64> {
-    let gone_ms = checkpoint.gone_until_date_ms();
-    (gone_ms > 0 && since_ms.unwrap_or(0) <= gone_ms).then_some(gone_ms)
+    let gone_ms = checkpoint.roots.gone_until_ms;
+    (gone_ms > 0 && since_ms.unwrap_or(0) <= gone_ms).then(|| checkpoint.gone_until_date_ms())
 }
 
 /// The warning that an export's period starts before the oldest entry of the log.

@@ -151,7 +151,7 @@ impl BundlePrinter {
                 }
                 (BundleLine::Entry(record), Some((secret_path, header, gaps, calendar))) => {
                     gaps.add_entry(record.leaf, record.time_ms);
-                    if !is_selected(header, &record, calendar.ordered_date_ms(record.time_ms)) {
+                    if !is_selected(header, &record) {
                         continue;
                     }
                     let entry = AuditEntry::from_bundle(&record).map(|entry| entry.dated(calendar));
@@ -185,9 +185,9 @@ impl BundlePrinter {
 }
 
 /// Whether an entry was selected, and is not only there to prove that none is missing.
-fn is_selected(header: &BundleHeader, record: &ProvenRecord, date_ms: u64) -> bool {
-    header.since_ms.is_none_or(|since_ms| since_ms <= date_ms)
-        && header.until_ms.is_none_or(|until_ms| date_ms < until_ms)
+fn is_selected(header: &BundleHeader, record: &ProvenRecord) -> bool {
+    header.since_ms.is_none_or(|since_ms| since_ms <= record.time_ms)
+        && header.until_ms.is_none_or(|until_ms| record.time_ms < until_ms)
         && header.scope.selects(&record.action, &record.outcome)
 }
 

@@ -1,9 +1,10 @@
 //! Finds the periods about which history knows nothing.
 
 use super::HistorySelection;
-use conclave_audit::misdated_gaps;
+use conclave_audit::{SearchedPeriod, last_retained_ms};
 use conclave_cluster::{
     apply::CLUSTER_SETTINGS,
+    node::Cluster,
     state::{HistoryLane, HistoryPosition, HistoryRange, StateView},
 };
 use conclave_proto::history::HistoryGap;
@@ -11,12 +12,19 @@ use conclave_types::time::format_time_ms;
 use std::{io, ops::ControlFlow};
 
 /// The gaps that overlap the selected period.
-pub(super) fn find(view: &StateView, selection: &HistorySelection) -> io::Result<Vec<HistoryGap>> {
+pub(super) fn find(
+    cluster: &Cluster,
+    view: &StateView,
+    selection: &HistorySelection,
+) -> io::Result<Vec<HistoryGap>> {
     let (meta, mut gaps) = (view.history_meta()?, Vec::new());
+    let since_ms = Some(selection.since_ms).filter(|&since_ms| since_ms > 0);
+    let until_ms = Some(selection.until_ms).filter(|&until_ms| until_ms < u64::MAX);
+    let period = SearchedPeriod::new(cluster, view, since_ms, until_ms)?;
     // The ends are state times, and inclusive.
     let mut add = |from_ms: Option<u64>, until_ms: u64, cause: &str, reason: &str| {
         let calendar = view.calendar();
-        let from_ms = from_ms.map(|from_ms| calendar.earliest_date_ms(from_ms));
+        let from_ms = from_ms.map(|from_ms| period.earliest_date_ms(from_ms));
         if until_ms < selection.since_ms || from_ms >= Some(calendar.ordered_date_ms(selection.until_ms)) {
             return;
         }
@@ -72,7 +80,7 @@ pub(super) fn find(view: &StateView, selection: &HistorySelection) -> io::Result
         if meta.since_ms.is_some_and(|since_ms| restored_ms <= since_ms) {
             continue;
         }
-        // The backup was taken no earlier than its last change.
+        // Taking a backup is audited, so its last audit entry has its time. If that is pruned, its last change is a lower bound.
         let mut last_change_ms = meta.since_ms;
         let range = HistoryRange {
             lanes: &HistoryLane::ALL,
@@ -85,13 +93,10 @@ pub(super) fn find(view: &StateView, selection: &HistorySelection) -> io::Result
             ControlFlow::Break(())
         })?;
         let reason = "the cluster was restored or recovered, which discards later changes and their history";
-        add(last_change_ms, restored_ms, "restore", reason);
+        let backup_ms = last_retained_ms(view, &point)?.max(last_change_ms);
+        add(backup_ms, restored_ms, "restore", reason);
     }
-    let since_ms = Some(selection.since_ms).filter(|&since_ms| since_ms > 0);
-    let until_ms = Some(selection.until_ms).filter(|&until_ms| until_ms < u64::MAX);
-    let calendar = view.calendar();
-    let [since_ms, until_ms] = [since_ms, until_ms].map(|time_ms| calendar.date_bound_ms(time_ms));
-    for gap in misdated_gaps(calendar, since_ms, until_ms) {
+    for gap in period.misdated_gaps() {
         gaps.push(HistoryGap {
             from_ms: gap.since_ms,
             until_ms: gap.until_ms.unwrap_or(u64::MAX),

@@ -148,7 +148,8 @@ impl HistoryReader<'_> {
         selection: HistorySelection,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<HistoryGap>, OperationError>> {
-        let find = move |view: &StateView, _: &Keyring| gaps::find(view, &selection);
+        let cluster = self.operations.cluster.clone();
+        let find = move |view: &StateView, _: &Keyring| gaps::find(&cluster, view, &selection);
         self.operations.read_audit(self.caller, deadline, find).boxed()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Exporter, Written, unverifiable};
 use crate::{audit::fault_text::explain, new_file::NewFile, output::print_stderr, progress::Progress};
-use conclave_audit::{BundleWriter, Checkpoint, Fault, Verifier};
+use conclave_audit::{BundleWriter, Fault, Verifier};
 use conclave_client::ClientError;
 use conclave_proto::{
     audit_export::SecretExportRequest,
@@ -14,12 +14,12 @@ impl Exporter<'_> {
     /// Appends the bundle that `header` describes. The header's checkpoint must be the one in the summary.
     pub(super) async fn write_complete(&mut self, file: NewFile, mut header: BundleHeader) -> Written {
         let (scope, secret) = (header.scope.clone(), header.secret.clone());
-        let checkpoint = Checkpoint::read_unverified(&header.checkpoint).map_err(unverifiable)?;
         let mut request = AuditExportRequest {
             size: self.summary.size,
             secret: secret.clone(),
-            since_ms: checkpoint.calendar.state_bound_ms(header.since_ms),
-            until_ms: header.until_ms,
+            since_ms: header.since_ms,
+            // The route takes the end as a date.
+            until_ms: self.selection.until_ms,
             ..AuditExportRequest::default()
         };
         let mut page = self.page(scope.store.as_ref(), &request).await?;

@@ -12,7 +12,7 @@
 //! | `complete` | writes and checks a bundle that is proven complete |
 //! | `secrets` | the export of secrets and mounts |
 //! | `partial` | the export with a filter that cannot be proven |
-//! | `windows` | what a period lacks because reads and uses of keys are counted |
+//! | `windows` | what a period lacks because reads and uses of keys are counted, or the cluster's time is ahead |
 
 mod complete;
 mod partial;
@@ -136,7 +136,7 @@ impl Export {
             } else {
                 let checkpoint = exporter.checkpoint(None).await?;
                 let header = exporter.header(&checkpoint)?;
-                exporter.note_earlier_windows().await?;
+                exporter.note_search_gaps().await?;
                 exporter.write_complete(file, header).await?
             };
             let Some(file) = bundle_file else {
@@ -201,6 +201,9 @@ impl Exporter<'_> {
         self.summary.size = signed_checkpoint.size;
         self.summary.since_ms = since_ms;
         self.summary.until_ms = until_ms.map_or(time_ms, |until_ms| until_ms.min(time_ms));
+        // Verifiers compare the header's period with the entries' state times.
+        let [since_ms, until_ms] =
+            [since_ms, until_ms].map(|date_ms| checkpoint.calendar.state_bound_ms(date_ms));
         self.summary.pruned_until_ms = pruned_until_ms(&checkpoint, since_ms);
         let consistency_proof = self
             .previous_size

@@ -45,7 +45,11 @@ impl Exporter<'_> {
         request.limit = Some(EntriesExportRequest::IDS_MAX);
         // Stop at the checkpoint: the export's own entries may match too.
         let end_ms = self.summary.until_ms + 1;
-        request.selection.until_ms = Some(header.until_ms.map_or(end_ms, |until_ms| until_ms.min(end_ms)));
+        request.selection.until_ms = Some(
+            self.selection
+                .until_ms
+                .map_or(end_ms, |until_ms| until_ms.min(end_ms)),
+        );
         // Request the first page before writing, so that a bad filter leaves standard output empty.
         let mut page = match self.client.audit_search(&request).await {
             Err(error) if is_unknown_route(&error) => return Err(older_node_error()),

@@ -37,7 +37,7 @@ impl Exporter<'_> {
         request.previous_size = self.previous_size;
         request.selections = selections.iter().map(of_secrets).collect();
         let progress = Progress::start(self.format, "Finding the secrets".to_owned());
-        let plan = match self.client.audit_export_plan(&request).await {
+        let plan = match self.client.audit_export_plan_in_state_time(&request).await {
             Err(error) if is_unknown_route(&error) => {
                 return self.write_from_older_node(file, selections).await;
             }

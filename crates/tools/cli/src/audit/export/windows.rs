@@ -1,5 +1,5 @@
 //! What the export of a period lacks because repeated reads and uses of keys are counted. A bundle cannot show it: the
-//! entry that opened a window is before the period.
+//! entry that opened a window is before the period. Nor can it show that the cluster's time is still ahead.
 
 use super::Exporter;
 use crate::{CliError, audit::pages::is_unknown_route};
@@ -22,9 +22,10 @@ pub(super) fn are_selected(selection: &AuditSelection) -> bool {
 }
 
 impl Exporter<'_> {
-    /// Adds what a search of the period says about windows that opened before it.
-    pub(super) async fn note_earlier_windows(&mut self) -> Result<(), CliError> {
-        if self.selection.since_ms.is_none() || !are_selected(self.selection) {
+    /// Adds what a search of the period says about windows that opened before it, and about entries that are dated after it.
+    pub(super) async fn note_search_gaps(&mut self) -> Result<(), CliError> {
+        let has_windows = self.selection.since_ms.is_some() && are_selected(self.selection);
+        if !has_windows && self.selection.until_ms.is_none() {
             return Ok(());
         }
         let mut request = AuditSearchRequest::new(self.selection.clone());
@@ -38,13 +39,13 @@ impl Exporter<'_> {
         let gaps = &coverage.gaps;
         coverage
             .notices
-            .retain(|notice| gaps.iter().all(|gap| gap.text != *notice));
+            .retain(|notice| has_windows && gaps.iter().all(|gap| gap.text != *notice));
         self.summary.notices.extend(coverage.notices);
         self.summary.gaps.extend(
             coverage
                 .gaps
                 .into_iter()
-                .filter(|gap| gap.kind == GapKind::Window),
+                .filter(|gap| gap.kind == GapKind::Misdated || (has_windows && gap.kind == GapKind::Window)),
         );
         Ok(())
     }

@@ -1,0 +1,113 @@
+//! What a search by time can miss because the cluster's time is or was wrong.
+
+use super::misdated::misdated_gaps;
+use conclave_cluster::{
+    node::Cluster,
+    state::StateView,
+    time::{Clocks, SystemClocks},
+};
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    cluster_time::TIME_ERROR_MAX_MS,
+};
+use conclave_types::time::format_time_ms;
+use std::io;
+
+/// The period of a search in the audit log or in history.
+pub struct SearchedPeriod<'v> {
+    view: &'v StateView,
+    /// The bounds as dates.
+    since_ms: Option<u64>,
+    until_ms: Option<u64>,
+    uncorrected: Option<UncorrectedTime>,
+}
+
+/// The cluster's time is ahead of the hosts', and no correction records that yet.
+#[derive(Clone, Copy)]
+struct UncorrectedTime {
+    ahead_ms: u64,
+    /// The state time from which entries may be misdated, and the real time of that.
+    from_ms: u64,
+    first_date_ms: u64,
+}
+
+impl<'v> SearchedPeriod<'v> {
+    /// The bounds are state times. This blocks.
+    pub fn new(
+        cluster: &Cluster,
+        view: &'v StateView,
+        since_ms: Option<u64>,
+        until_ms: Option<u64>,
+    ) -> io::Result<Self> {
+        // Late dates move entries only past a period's end, so one that includes the newest entry misses none.
+        let uncorrected = match until_ms {
+            Some(until_ms) if until_ms <= view.time_ms() => UncorrectedTime::find(cluster, view)?,
+            _ => None,
+        };
+        Ok(Self {
+            view,
+            since_ms: view.calendar().date_bound_ms(since_ms),
+            until_ms: view.calendar().date_bound_ms(until_ms),
+            uncorrected,
+        })
+    }
+
+    /// Whether a gap, given in dates, concerns the period.
+    pub fn overlaps(&self, gap: &AuditGap) -> bool {
+        gap.overlaps(self.since_ms, self.until_ms)
+    }
+
+    /// The earliest real time of an event, for the start of a gap.
+    pub fn earliest_date_ms(&self, state_ms: u64) -> u64 {
+        let date_ms = self.view.calendar().earliest_date_ms(state_ms);
+        let uncorrected = self.uncorrected.filter(|time| time.from_ms <= state_ms);
+        uncorrected.map_or(date_ms, |time| time.first_date_ms.min(date_ms))
+    }
+
+    /// The gaps of the kind `misdated`.
+    pub fn misdated_gaps(&self) -> Vec<AuditGap> {
+        let calendar = self.view.calendar();
+        let (cluster_ms, wall_ms) = (
+            calendar.now_ms(self.view.time_ms()),
+            SystemClocks::default().wall_ms(),
+        );
+        // A period that starts in the future does not end now: it is a search for wrong dates.
+        let is_future = self.since_ms > Some(cluster_ms.max(wall_ms));
+        let until_ms = self.until_ms.or(is_future.then_some(u64::MAX));
+        let mut gaps = misdated_gaps(calendar, self.since_ms, until_ms);
+        let uncorrected_gap = self.uncorrected.map(|time| {
+            let (first, error_s) = (format_time_ms(time.first_date_ms), time.ahead_ms / 1_000);
+            let text = format!(
+                "the cluster's time is ahead of its hosts' clocks, so entries that were logged since {first} may be dated \
+                 about {error_s} seconds late; leave out the period's end to see them, and run `conclave cluster correct-time`"
+            );
+            let last_ms = cluster_ms.saturating_sub(time.ahead_ms).max(wall_ms);
+            AuditGap::new(GapKind::Misdated, text).during(Some(time.first_date_ms), Some(last_ms))
+        });
+        gaps.extend(uncorrected_gap.filter(|gap| self.overlaps(gap)));
+        gaps
+    }
+}
+
+impl UncorrectedTime {
+    /// Estimates what a correction would record now.
+    fn find(cluster: &Cluster, view: &StateView) -> io::Result<Option<Self>> {
+        let (calendar, now_ms) = (view.calendar(), view.time_ms());
+        let ahead_ms = match cluster.current_status().time_ahead_ms {
+            Some(ahead_ms) => ahead_ms.max(0).unsigned_abs(),
+            // The voters' clocks have not been read yet, or disagree.
+            None => calendar
+                .now_ms(now_ms)
+                .saturating_sub(SystemClocks::default().wall_ms()),
+        };
+        if ahead_ms <= TIME_ERROR_MAX_MS {
+            return Ok(None);
+        }
+        let from_ms = view.misdated_from_ms(i64::try_from(ahead_ms).unwrap_or(i64::MAX), now_ms)?;
+        Ok(Some(Self {
+            ahead_ms,
+            from_ms,
+            first_date_ms: calendar.now_ms(from_ms).saturating_sub(ahead_ms),
+        }))
+    }
+}
