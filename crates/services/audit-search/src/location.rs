@@ -225,6 +225,19 @@ impl LocationFilter {
         !self.implies_default_mount || *store == StorePath::setec()
     }
 
+    /// Patterns that match at least the names that any meaning of the filter on names does.
+    pub(crate) fn name_patterns(&self) -> Vec<String> {
+        let Some(literal) = &self.secret else {
+            return vec!["*".to_owned()];
+        };
+        let by_path = self.secrets_by_path.iter().map(|(_, secret)| secret);
+        let patterns = by_path.chain([literal]).map(|secret| match secret {
+            SecretFilter::Exact(_) | SecretFilter::Pattern(_) => secret.as_str().to_owned(),
+            SecretFilter::Key(text) => format!("{text}*"),
+        });
+        patterns.collect()
+    }
+
     /// Whether any meaning of the filter on names matches. The caller checks that the store is selected.
     fn matches_name(&self, store: Option<&StorePath>, name: Option<&str>) -> bool {
         let (Some(literal), Some(name)) = (&self.secret, name) else {

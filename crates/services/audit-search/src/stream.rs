@@ -19,6 +19,18 @@ struct StreamSelector {
     selector: Selector,
 }
 
+impl StreamSelector {
+    fn new(search: Arc<AuditSearch>, selection: AuditSelection, mut selector: Selector) -> Self {
+        // Matching does not need the directory, and each stream would keep its own copy.
+        selector.mounts = Arc::default();
+        Self {
+            search,
+            selection,
+            selector,
+        }
+    }
+}
+
 impl AuditSearch {
     /// Resolves the filters of a stream that `caller` was authorized to open. The period is left to the stream. `None` if
     /// all entries match.
@@ -43,11 +55,11 @@ impl AuditSearch {
                 Err(error) => Err(error),
             };
         }
-        Ok(Some(Arc::new(StreamSelector {
-            search: self.clone(),
-            selector: selector?,
+        Ok(Some(Arc::new(StreamSelector::new(
+            self.clone(),
             selection,
-        })))
+            selector?,
+        ))))
     }
 }
 
@@ -81,6 +93,10 @@ impl EntrySelector for StreamSelector {
                 || names_entity && is_about("vault entity "))
     }
 
+    fn name_patterns(&self) -> Option<Vec<String>> {
+        Some(self.selector.location.name_patterns())
+    }
+
     fn resolve_again(
         &self,
         deadline: Instant,
@@ -91,11 +107,8 @@ impl EntrySelector for StreamSelector {
                 Err(OperationError::Invalid(_)) => self.selector.clone(),
                 selector => selector?,
             };
-            let selector: Arc<dyn EntrySelector> = Arc::new(Self {
-                search: self.search.clone(),
-                selection: self.selection.clone(),
-                selector,
-            });
+            let selector: Arc<dyn EntrySelector> =
+                Arc::new(Self::new(self.search.clone(), self.selection.clone(), selector));
             Ok(selector)
         })
     }

@@ -269,6 +269,11 @@ impl Authenticator {
         &self.providers
     }
 
+    /// A value that changes whenever this node loads different grants or another revoked certificate.
+    pub fn access_version(&self) -> (String, usize) {
+        (self.grants.status().digest, self.certificates.revoked_count())
+    }
+
     /// Authenticates a connection's caller. It gets the current configured grants, not those from when the
     /// connection opened.
     pub async fn authenticate(

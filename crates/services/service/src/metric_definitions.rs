@@ -19,6 +19,7 @@ const UNIDENTIFIED: &str = "conclave_unidentified_callers_total";
 const OPEN_CONNECTIONS: &str = "conclave_open_connections";
 const OPEN_STREAMS: &str = "conclave_open_streams";
 const STREAM_LAG: &str = "conclave_stream_lag_records";
+const STREAM_WAKEUPS: &str = "conclave_stream_wakeups_total";
 const STREAMS_ENDED: &str = "conclave_streams_ended_total";
 const LOG_DROPPED_LINES: &str = "conclave_log_dropped_lines_total";
 const REFUSED_CONNECTIONS: &str = "conclave_refused_connections_total";
@@ -124,6 +125,11 @@ fn describe_requests() {
         STREAM_LAG,
         Unit::Count,
         "Audit entries by which the slowest open stream lags"
+    );
+    describe_counter!(
+        STREAM_WAKEUPS,
+        Unit::Count,
+        "Times that a stream checked its caller, for new entries or a heartbeat"
     );
     describe_counter!(
         STREAMS_ENDED,
@@ -299,6 +305,10 @@ impl Drop for OpenConnection {
 /// The counter of streams that closed for this reason.
 pub(crate) fn closed_streams_counter(reason: &'static str) -> Counter {
     counter!(STREAMS_ENDED, "reason" => reason)
+}
+
+pub(crate) fn count_stream_wakeup() {
+    counter!(STREAM_WAKEUPS).increment(1);
 }
 
 pub fn set_stream_gauges(open: usize, lag_records: u64) {

@@ -1,7 +1,7 @@
 //! An open stream follows its token's validity and policies.
 
 use super::{AUDITOR, Bearer, OPERATOR, one_node};
-use conclave_testkit::{TIMEOUT, vault::Vault};
+use conclave_testkit::{TIMEOUT, requests::metric, vault::Vault};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -108,4 +108,48 @@ async fn a_change_stream_shows_the_secrets_that_the_policies_show_now() {
 
     let auditor = Bearer::with_policy(&cluster, "auditor", AUDITOR).await;
     auditor.call("events/stream", &Value::Null).await.expect(403);
+}
+
+#[tokio::test]
+async fn requests_do_not_wake_the_change_streams_of_other_secrets() {
+    const STREAMS: u32 = 20;
+    // More than the batches that the feed retains.
+    const ROUNDS: u32 = 40;
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    let policy = r#"path "secret/*" { capabilities = ["read", "list"] }"#;
+    let bearer = Bearer::with_policy(&cluster, "watcher", policy).await;
+    let mut busy = Stream::open(&bearer, "events/stream?secret=secret/busy/*").await;
+    let mut streams = Vec::new();
+    for number in 0..STREAMS {
+        streams.push(Stream::open(&bearer, &format!("events/stream?secret=app-{number}")).await);
+    }
+
+    let wakeups = async || metric(&cluster, 0, "conclave_stream_wakeups_total").await;
+    let before = wakeups().await;
+    for round in 0..ROUNDS {
+        let name = format!("busy/{round}");
+        root.put(&name, json!({"a": "b"})).await;
+        root.get(&format!("secret/data/{name}")).await.expect(200);
+        let other = Bearer::create(&cluster, json!({"policies": ["watcher"]})).await;
+        other.revoke(&cluster).await;
+        // So each round has a batch of its own.
+        busy.read_until(&name).await;
+    }
+    // The margin is for heartbeats and each stream's first check.
+    let count = wakeups().await - before;
+    let expected = f64::from(ROUNDS)..f64::from(ROUNDS * STREAMS / 2);
+    assert!(expected.contains(&count), "{count} wake-ups");
+    assert_eq!(
+        metric(&cluster, 0, "conclave_open_streams").await,
+        f64::from(STREAMS + 1)
+    );
+
+    root.put("app-7", json!({"a": "b"})).await;
+    streams[7].read_until("app-7").await;
+    bearer.revoke(&cluster).await;
+    for stream in &mut streams {
+        stream.read_until("denied").await;
+        assert!(!stream.received.contains("busy/"), "{}", stream.received);
+    }
 }

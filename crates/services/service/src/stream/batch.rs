@@ -22,6 +22,8 @@ pub(super) struct Batch {
     pub(super) records: Vec<BatchEntry>,
     /// Whether no more entries followed when it was read.
     pub(super) is_all: bool,
+    /// Whether the node's grants or revoked certificates changed since the feed's previous batch.
+    pub(super) follows_reload: bool,
     /// The newest data key term among the entries.
     pub(super) key_term: u32,
     /// The concatenated events. They are rendered once and shared by all streams.
@@ -47,6 +49,7 @@ impl Batch {
             after: position,
             records: Vec::new(),
             is_all: true,
+            follows_reload: false,
             key_term: 0,
             audit_events: Bytes::new(),
             change_events: Bytes::new(),
@@ -118,6 +121,7 @@ impl Batch {
             after,
             records,
             is_all: page.next.is_none(),
+            follows_reload: false,
             key_term,
             audit_events: audit_events.into(),
             change_events: change_events.into(),

@@ -5,7 +5,8 @@
 //! subscribes and then reads the state therefore sees every entry. A slow subscriber loses the oldest
 //! batches, is notified, and blocks no other.
 
-use super::{batch::Batch, source::EntrySource};
+use super::{batch::Batch, index::WaiterIndex, source::EntrySource};
+use conclave_identity::Authenticator;
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -18,9 +19,15 @@ use tokio::{
 /// The broadcast of new audit entries.
 pub(super) struct Feed {
     source: EntrySource,
+    authenticator: Arc<Authenticator>,
+    /// The subscribers that wait here are not woken by the broadcast.
+    pub(super) index: WaiterIndex,
     /// The broadcasting task's sender, while that runs.
     batches: Mutex<broadcast::WeakSender<Arc<Batch>>>,
 }
+
+/// Closes the index when the broadcasting task exits.
+struct IndexGuard<'f>(&'f WaiterIndex);
 
 /// How many batches a stream may lag before it has to read the state.
 const LAG_BATCHES_MAX: usize = 32;
@@ -28,7 +35,7 @@ const LAG_BATCHES_MAX: usize = 32;
 const BATCH_ENTRIES_MAX: usize = 256;
 /// The pause between batches, unless there is a backlog.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The pause grows by this for each stream, up to a limit. Every batch costs CPU time per stream, which reads
+/// The pause grows by this for each stream that a batch wakes, up to a limit. Each costs CPU time, which reads
 /// and writes need too.
 const PAUSE_PER_STREAM: Duration = Duration::from_micros(100);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -36,40 +43,59 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Feed {
-    pub(super) fn new(source: EntrySource) -> Self {
+    pub(super) fn new(source: EntrySource, authenticator: Arc<Authenticator>) -> Self {
         let (sender, _) = broadcast::channel(1);
         Self {
             source,
+            authenticator,
+            index: WaiterIndex::default(),
             batches: Mutex::new(sender.downgrade()),
         }
     }
 
     /// Subscribes to future batches. If the channel closes, read the state and subscribe again.
-    pub(super) fn subscribe(&self) -> broadcast::Receiver<Arc<Batch>> {
+    pub(super) fn subscribe(self: &Arc<Self>) -> broadcast::Receiver<Arc<Batch>> {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sender) = batches.upgrade() {
             return sender.subscribe();
         }
         let (sender, receiver) = broadcast::channel(LAG_BATCHES_MAX);
         *batches = sender.downgrade();
-        tokio::spawn(broadcast_batches(self.source.clone(), sender));
+        tokio::spawn(broadcast_batches(self.clone(), sender));
         receiver
+    }
+
+    fn publish(&self, batches: &broadcast::Sender<Arc<Batch>>, batch: Batch) {
+        // The index comes first, so that a stream which has received the batch can wait there.
+        let positions = (batch.after, batch.end_position());
+        self.index
+            .dispatch(positions, batch.last_time_ms(), batch.topics());
+        // There may be no subscribers left.
+        let _ = batches.send(Arc::new(batch));
+    }
+}
+
+impl Drop for IndexGuard<'_> {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 
 /// Broadcasts until there are no subscribers or the state cannot be read. Each stream then gets the error
 /// from its own read.
-async fn broadcast_batches(source: EntrySource, batches: broadcast::Sender<Arc<Batch>>) {
+async fn broadcast_batches(feed: Arc<Feed>, batches: broadcast::Sender<Arc<Batch>>) {
+    // It is dropped before the sender, so before another such task can start.
+    let _guard = IndexGuard(&feed.index);
+    let source = &feed.source;
+    let mut access_version = feed.authenticator.access_version();
     let newest = source.view().audit_tree().map(|tree| tree.size());
     let Ok(mut position) = newest else { return };
     // An early subscriber may have read an older state than this task did.
-    let _ = batches.send(Arc::new(Batch::empty_at(position)));
+    feed.publish(&batches, Batch::empty_at(position));
     while batches.receiver_count() > 0 {
-        let streams = u32::try_from(batches.receiver_count()).unwrap_or(u32::MAX);
-        let pause = PAUSE + PAUSE_PER_STREAM.saturating_mul(streams);
-        let next_batch = Instant::now() + pause.min(PAUSE_MAX);
+        let start = Instant::now();
         let view = source.view();
-        let Ok(batch) = source.read(&view, position, BATCH_ENTRIES_MAX).await else {
+        let Ok(mut batch) = source.read(&view, position, BATCH_ENTRIES_MAX).await else {
             return;
         };
         let (applied_index, is_all) = (view.applied_index(), batch.is_all);
@@ -77,11 +103,15 @@ async fn broadcast_batches(source: EntrySource, batches: broadcast::Sender<Arc<B
         drop(view);
         position = batch.end_position();
         if !batch.records.is_empty() {
-            // There may be no subscribers left.
-            let _ = batches.send(Arc::new(batch));
+            let previous_version =
+                std::mem::replace(&mut access_version, feed.authenticator.access_version());
+            batch.follows_reload = previous_version != access_version;
+            feed.publish(&batches, batch);
         }
         if is_all {
-            sleep_until(next_batch).await;
+            let streams = batches.receiver_count().saturating_sub(feed.index.count());
+            let pause = PAUSE + PAUSE_PER_STREAM.saturating_mul(u32::try_from(streams).unwrap_or(u32::MAX));
+            sleep_until(start + pause.min(PAUSE_MAX)).await;
             source
                 .wait_beyond(applied_index, Instant::now() + CHECK_INTERVAL)
                 .await;

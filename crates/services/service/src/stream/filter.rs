@@ -20,6 +20,12 @@ pub trait EntrySelector: Send + Sync {
     /// Whether an entry records a change after which the filter may resolve differently.
     fn is_outdated_by(&self, entry: &AuditEntry) -> bool;
 
+    /// Patterns that match at least the name of every secret whose changes match. With `Some`, a change stream skips
+    /// reads, lease entries and other secrets' entries, so [`Self::is_outdated_by`] must not depend on those.
+    fn name_patterns(&self) -> Option<Vec<String>> {
+        None
+    }
+
     /// Resolves the filter against this node's applied state.
     fn resolve_again(
         &self,
@@ -66,6 +72,15 @@ impl Filter {
             access: AccessFilter::default(),
             is_for_vault: false,
             selector: None,
+        }
+    }
+
+    /// Patterns that match at least the names in the stream's events. `None` if it must see every entry.
+    pub(super) fn name_patterns(&self) -> Option<Vec<String>> {
+        match (self.streamed, &self.selector) {
+            (StreamKind::Audit, _) => None,
+            (StreamKind::Changes, Some(selector)) => selector.name_patterns(),
+            (StreamKind::Changes, None) => Some(vec![Pattern::EVERYTHING.to_owned()]),
         }
     }
 

@@ -42,7 +42,7 @@ impl AuditFollower {
         until: Instant,
     ) -> BoxFuture<'_, Result<Option<FollowedEntries>, OperationError>> {
         async move {
-            let Some(next) = self.reader.next(until).await? else {
+            let Some(next) = self.reader.next(until, None).await? else {
                 return Ok(None);
             };
             let mut gap_ids = None;

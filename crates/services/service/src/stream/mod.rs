@@ -11,6 +11,8 @@
 //! | `event` | renders server-sent events |
 //! | `numbering` | event IDs, also across a restore |
 //! | `feed` | broadcasts new entries to all streams |
+//! | `interest` | the entries that a change stream may sleep through |
+//! | `index` | wakes the change streams that a batch concerns |
 //! | `reader` | a stream's cursor, over the state and then the feed |
 //! | `filter` | selects the events for a caller |
 //! | `session` | one stream's session, from opening to closing |
@@ -22,6 +24,8 @@ mod event;
 mod feed;
 mod filter;
 mod follower;
+mod index;
+mod interest;
 mod numbering;
 mod open_streams;
 mod reader;
@@ -75,7 +79,7 @@ impl Streams {
         session::init_closed_counters();
         let source = EntrySource::new(cluster, sealer.clone());
         Arc::new(Self {
-            feed: Arc::new(Feed::new(source.clone())),
+            feed: Arc::new(Feed::new(source.clone(), identifier.clone())),
             source,
             open: OpenStreams::new(limits.streams),
             operations,

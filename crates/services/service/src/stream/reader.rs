@@ -2,11 +2,13 @@
 //! it follows the shared feed. So a slow stream buffers nothing and delays no other.
 //!
 //! Invariant: it returns entries in order, without duplicates, and without gaps other than pruned entries,
-//! which it reports.
+//! which it reports, and batches that are outside the stream's [`Interest`].
 
 use super::{
+    Filter, OpenStream,
     batch::{Batch, BatchEntry},
     feed::Feed,
+    interest::Interest,
     source::EntrySource,
 };
 use crate::operations::{OperationError, StreamKind};
@@ -37,6 +39,14 @@ pub(super) struct NextEntries {
     returned_count: usize,
 }
 
+/// A change stream that needs only some batches.
+#[derive(Clone, Copy)]
+pub(super) struct Watcher<'s> {
+    pub(super) interest: &'s Arc<Interest>,
+    pub(super) filter: &'s Filter,
+    pub(super) open: &'s OpenStream,
+}
+
 /// The number of entries that are read from the state together.
 const PAGE_SIZE: usize = 128;
 
@@ -61,8 +71,12 @@ impl Reader {
         self.is_behind = true;
     }
 
-    /// The next entries, or `None` if there are none by `until`.
-    pub(super) async fn next(&mut self, until: Instant) -> Result<Option<NextEntries>, OperationError> {
+    /// The next entries, or `None` if there are none by `until`. A watcher also gets `None` if its caller must be checked.
+    pub(super) async fn next(
+        &mut self,
+        until: Instant,
+        watcher: Option<Watcher<'_>>,
+    ) -> Result<Option<NextEntries>, OperationError> {
         loop {
             if self.is_behind {
                 let batch = self.source.catch_up(self.position, PAGE_SIZE).await?;
@@ -72,14 +86,30 @@ impl Reader {
                 }
                 continue;
             }
+            if let Some(Watcher { interest, open, .. }) = watcher
+                && self.live.is_empty()
+                && Instant::now() < until
+            {
+                // A waiting stream has no lag.
+                open.set_position(u64::MAX);
+                self.position = self.feed.index.wait(self.position, interest, until).await;
+                open.set_position(self.position);
+            }
             match timeout_at(until, self.live.recv()).await {
                 Err(_) => return Ok(None),
                 Ok(Ok(batch)) => match batch.continuity_at(self.position) {
                     Continuity::Later => self.is_behind = true,
+                    Continuity::Known if watcher.is_some() && batch.follows_reload => return Ok(None),
                     Continuity::Known => {}
-                    Continuity::Here => return Ok(Some(self.take(batch))),
+                    Continuity::Here => {
+                        if watcher.is_none_or(|watcher| watcher.interest.is_in(&batch, watcher.filter)) {
+                            return Ok(Some(self.take(batch)));
+                        }
+                        self.position = batch.end_position();
+                    }
                 },
-                Ok(Err(RecvError::Lagged(_))) => self.is_behind = true,
+                // The oldest remaining batch comes next, and shows whether there is a gap.
+                Ok(Err(RecvError::Lagged(_))) => {}
                 Ok(Err(RecvError::Closed)) => {
                     self.live = self.feed.subscribe();
                     self.is_behind = true;

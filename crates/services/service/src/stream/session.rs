@@ -2,14 +2,16 @@
 //!
 //! A chunk is built only when the client can take it. Before one is sent, the caller is authenticated and
 //! authorized again, at most once a second. If its permissions come from replicated state, no entry written
-//! after they changed is sent under the old ones.
+//! after they changed is sent under the old ones. A change stream sleeps through the entries that can affect
+//! neither its events nor that check.
 
 use super::{
     Filter, OpenStream, Reader, Streams,
     batch::BatchEntry,
     event::{self, EntryPosition},
+    interest::Interest,
     numbering::EventNumbering,
-    reader::NextEntries,
+    reader::{NextEntries, Watcher},
 };
 use crate::{
     metric_definitions,
@@ -54,6 +56,8 @@ pub struct StreamSession {
     phase: Phase,
     heartbeat_due: Instant,
     look_due: Instant,
+    /// Whether entries may have passed since the last full check of the caller, so that one is needed at `look_due`.
+    is_check_pending: bool,
     open: OpenStream,
 }
 
@@ -102,6 +106,7 @@ impl StreamSession {
             phase: Phase::Beginning,
             heartbeat_due: now + HEARTBEAT_INTERVAL,
             look_due: now + CHECK_INTERVAL,
+            is_check_pending: true,
             open,
         })
     }
@@ -153,6 +158,7 @@ impl StreamSession {
                 () = streams.stop.cancelled() => Err(ClosingReason::Stopping),
                 next = self.next_entries() => next.map_err(|error| closing_reason(&error)),
             };
+            metric_definitions::count_stream_wakeup();
             self.open.set_position(self.reader.position());
             let next = match next {
                 Ok(next) => {
@@ -191,7 +197,13 @@ impl StreamSession {
         let due = self
             .asks_time
             .map_or(self.heartbeat_due, |check_due| check_due.min(self.heartbeat_due));
-        let next = self.reader.next(due).await?;
+        let interest = self.interest();
+        let watcher = interest.as_ref().map(|interest| Watcher {
+            interest,
+            filter: &self.filter,
+            open: &self.open,
+        });
+        let next = self.reader.next(due, watcher).await?;
         let (Some(until_ms), Some(check_due)) = (self.filter.until_ms, self.asks_time) else {
             return Ok(next);
         };
@@ -213,7 +225,37 @@ impl StreamSession {
         };
         self.asks_time = Some(Instant::now() + remaining.clamp(CHECK_INTERVAL, ONE_YEAR));
         self.reader.force_state_read();
-        self.reader.next(due).await
+        self.reader.next(due, watcher).await
+    }
+
+    /// What the stream waits for. `None`: every entry.
+    fn interest(&self) -> Option<Arc<Interest>> {
+        let mut interest = Interest {
+            patterns: self.filter.name_patterns()?,
+            leases: Vec::new(),
+            due_ms: self.filter.until_ms.unwrap_or(u64::MAX),
+        };
+        let view = self.streams.source.view();
+        interest.add_leases(&view, &self.caller.basis.preconditions())?;
+        let until_check = self.look_due.saturating_duration_since(Instant::now());
+        let check_ms = view.time_ms().saturating_add(until_check.as_millis() as u64);
+        let has_credential = self.caller.basis.grants_now().is_some();
+        let valid_until_ms = match (self.caller.principal.kind(), &self.connection.certificate) {
+            _ if self.is_check_pending => check_ms,
+            // These expire with their leases.
+            (PrincipalKind::Token | PrincipalKind::Key, _) if has_credential => u64::MAX,
+            (
+                PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn,
+                Some(certificate),
+            ) => {
+                let not_after = certificate.not_after.duration_since(UNIX_EPOCH).ok()?;
+                view.calendar().state_now_ms(not_after.as_millis() as u64)
+            }
+            // Others, such as tailnet callers, can lose access without an entry at any time.
+            _ => check_ms,
+        };
+        interest.due_ms = interest.due_ms.min(valid_until_ms);
+        Some(Arc::new(interest))
     }
 
     fn position_event(&self, position: u64) -> String {
@@ -327,7 +369,9 @@ impl StreamSession {
 
     async fn recheck_caller(&mut self) -> Result<(), ClosingReason> {
         let now = Instant::now();
-        if now < self.look_due && self.streams.operations.is_still_authorized(&self.caller) {
+        self.is_check_pending =
+            now < self.look_due && self.streams.operations.is_still_authorized(&self.caller);
+        if self.is_check_pending {
             return Ok(());
         }
         self.look_due = now + CHECK_INTERVAL;
