@@ -4,6 +4,7 @@ use base64::{
     Engine,
     engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
+use percent_encoding::percent_encode_byte;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -121,7 +122,7 @@ fn url_encoded(bytes: &[u8], kept_bytes: &str, space: &str) -> Form {
         } else if byte == b' ' {
             form.extend(space.bytes());
         } else {
-            form.extend(format!("%{byte:02X}").bytes());
+            form.extend(percent_encode_byte(byte).bytes());
         }
     }
     form

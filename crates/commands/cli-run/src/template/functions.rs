@@ -3,6 +3,7 @@
 use super::{OUTPUT_BYTES_MAX, Output};
 use base64::{display::Base64Display, prelude::BASE64_STANDARD};
 use gotmpl::{FuncMap, TemplateError, Value, ValueFunc};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::{
     fmt::{self, Write},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -231,13 +232,13 @@ fn quote(arguments: &[Value], output: &mut Output) -> Result<(), Failure> {
 
 /// Unlike Go's `urlquery`, it is right in every part of a URL, because a space does not become `+`.
 fn encode_url(arguments: &[Value], output: &mut Output) -> Result<(), Failure> {
-    for byte in only_text(arguments)?.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => output.write_char(char::from(byte)),
-            false => write!(output, "%{byte:02X}"),
-        }?;
-    }
-    Ok(())
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
+    let encoded = utf8_percent_encode(only_text(arguments)?, ESCAPED);
+    Ok(write!(output, "{encoded}")?)
 }
 
 fn quote_for_shell(arguments: &[Value], output: &mut Output) -> Result<(), Failure> {
