@@ -10,10 +10,14 @@ use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use tokio::process::Command;
 
-/// Runs an AppRole snippet as it is printed, with a program that prints the variable `db`.
+/// Runs an AppRole snippet as it is printed, with a program that prints the variable `db` and its certificate's first line.
 pub(super) async fn run_snippet(fixture: &Fixture, result: &Value) -> String {
     let program = result["app"]["name"].as_str().expect("a name");
-    fixture.write_file(program, "#!/bin/sh\nprintf %s \"$db\"\n");
+    let script = r#"#!/bin/sh
+[ -z "$TLS_CERT_FILE" ] || read -r line < "$TLS_CERT_FILE"
+printf %s "$db$line"
+"#;
+    fixture.write_file(program, script);
     std::fs::set_permissions(
         fixture.home.path().join(program),
         PermissionsExt::from_mode(0o700),
@@ -173,7 +177,8 @@ async fn an_application_gets_the_certificates_of_one_role(fixture: &Fixture) {
     let result = fixture.json(&format!("{add} --mount pki --read issue/web")).await;
     assert_eq!(result["check"]["passed"], true, "{result}");
     let secret_id = fixture.read_file("web-secret-id");
-    assert_contains(&run_snippet(fixture, &result).await, "web-pki-web.pem");
+    assert_eq!(run_snippet(fixture, &result).await, "-----BEGIN CERTIFICATE-----");
+    assert_eq!(result["snippets"].as_array().map(Vec::len), Some(1), "{result}");
     // Only the snippets of `add` know the file.
     fixture.write_file("secret-id", &secret_id);
 
@@ -190,10 +195,17 @@ async fn an_application_gets_the_certificates_of_one_role(fixture: &Fixture) {
         app.post(path, request.clone()).await.expect(403);
     }
 
-    let result = fixture.json("app change web --read payments/prod/").await;
+    let mut result = fixture
+        .json("app change web --read payments/prod/ --use pki/issue/other")
+        .await;
     assert_eq!(result["check"]["passed"], true, "{result}");
-    assert_eq!(run_snippet(fixture, &result).await, "value");
-    assert_contains(&result["snippets"][1]["text"].to_string(), "conclave pki issue");
+    assert_eq!(
+        run_snippet(fixture, &result).await,
+        "value-----BEGIN CERTIFICATE-----"
+    );
+    // A `run` has one certificate, so the second snippet gets the other.
+    result["snippets"][0] = result["snippets"][1].take();
+    assert_contains(&run_snippet(fixture, &result).await, "web-pki-");
     assert!(!fixture.run("app show web").await.contains("incomplete"));
     fixture.run("app change web --mount pki --revoke issue/web").await;
     app.post("pki/issue/web", request).await.expect(403);

@@ -1,4 +1,4 @@
-//! The text that an application needs in order to log in and get its secrets with `conclave run`, or its certificates.
+//! The text that an application needs in order to log in, and get its secrets and certificates with `conclave run`.
 
 use super::provider::LoginNeeds;
 use crate::{
@@ -37,7 +37,7 @@ impl<'a> SnippetContext<'a> {
         let login = self.login_options(&app, role_id.as_deref());
         let certificates = self.certificate_commands(&app);
         let mut snippets = Vec::new();
-        // `conclave run` has nothing to give an application that only gets certificates or uses keys.
+        // `conclave run` has nothing to give an application that only uses keys, or a CI job that only gets certificates.
         if certificates.len() < access::entries(&app.settings.access, &app.settings.grants).len() {
             snippets.push(self.program(&app, &self.command(&app, &login)));
         }
@@ -62,6 +62,9 @@ impl<'a> SnippetContext<'a> {
             ));
         }
         let title = &mut snippets[0].title;
+        if self.run_certificate(&app).is_some() {
+            title.push_str(". Replace DNS_NAME with the name for its certificate");
+        }
         title.push_str(". Omit the CA if the system trusts it");
         AppDetails {
             app,
@@ -78,7 +81,16 @@ impl<'a> SnippetContext<'a> {
         entries
     }
 
-    /// The `--credentials` options. Several roles need names, or they would set the same variables.
+    /// The route of the PKI role for `--certificate`, which takes only one, and needs `--watch`.
+    fn run_certificate(&self, app: &App) -> Option<String> {
+        let entries = app.settings.access.iter();
+        let role = entries
+            .filter_map(|entry| self.mounts.credentials(entry))
+            .find(|credentials| credentials.kind == CredentialKind::Certificate)?;
+        is_service(app).then_some(role.path)
+    }
+
+    /// The `--credentials` and `--certificate` options. Several roles need names, or they would set the same variables.
     fn credential_options(&self, app: &App) -> Vec<String> {
         let entries = app.settings.access.iter();
         let roles: Vec<_> = entries
@@ -94,12 +106,11 @@ impl<'a> SnippetContext<'a> {
             };
             words.extend(["--credentials".to_owned(), value]);
         }
-        // A service outlasts its token, and the leases end with that. A CI job must not be restarted.
-        let is_service = matches!(
-            app.settings.login,
-            AppLogin::Approle {} | AppLogin::Aws(_) | AppLogin::Kubernetes { .. }
-        );
-        if is_service && !roles.is_empty() {
+        if let Some(path) = self.run_certificate(app) {
+            words.extend(["--certificate", path.as_str(), "--common-name", "DNS_NAME"].map(str::to_owned));
+        }
+        // A service outlasts its token, and the leases end with that.
+        if is_service(app) && !words.is_empty() {
             words.push("--watch".to_owned());
         }
         words
@@ -219,10 +230,12 @@ impl<'a> SnippetContext<'a> {
         snippet(title, "shell", self.shell_script(command))
     }
 
-    /// A line with `conclave pki issue` for each PKI role.
+    /// A line with `conclave pki issue` for each PKI role that `conclave run` does not cover.
     fn certificate_commands(&self, app: &App) -> Vec<String> {
+        let covered_path = self.run_certificate(app);
         let command = |entry: &Access| {
-            let credentials = self.mounts.credentials(entry)?;
+            let credentials = self.mounts.credentials(entry);
+            let credentials = credentials.filter(|role| Some(&role.path) != covered_path.as_ref())?;
             let (mount, role) = (entry.mount.trim_end_matches('/'), credentials.role.as_str());
             let output = format!("{}-{mount}-{role}", app.name).replace('/', "-");
             let mut words = vec![
@@ -363,6 +376,14 @@ impl<'a> SnippetContext<'a> {
             text,
         )
     }
+}
+
+/// Whether `--watch` suits the application. A CI job must not be restarted.
+fn is_service(app: &App) -> bool {
+    matches!(
+        app.settings.login,
+        AppLogin::Approle {} | AppLogin::Aws(_) | AppLogin::Kubernetes { .. }
+    )
 }
 
 fn review_binding(namespace: &str, service_account: &str) -> Snippet {
