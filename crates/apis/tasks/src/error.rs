@@ -78,6 +78,11 @@ impl TaskError {
         self.code == ErrorCode::Denied
     }
 
+    /// Whether something that the task was to create exists by now, and the task has changed nothing.
+    pub(crate) fn is_lost_race(&self) -> bool {
+        self.reason == Reason::AlreadyInUse && self.steps.is_empty()
+    }
+
     /// Adds the changes among `steps`, which were made before this error, and the advice to repeat the task.
     pub fn after(mut self, steps: &[Step]) -> Self {
         let changes = steps.iter().filter(|step| step.outcome != StepOutcome::Unchanged);

@@ -14,6 +14,7 @@
 //! | `effective` | asks for effective access, and for the effect of a change |
 //! | `error` | why a task failed, and what it had done by then |
 //! | `permissions` | checks all permissions before the first change |
+//! | `race` | plans again if another task has just created the same mount |
 //!
 //! May depend on `conclave-proto`, `conclave-types`, `conclave-x509` and `conclave-vault-client`, never on an API or on the service layer.
 //!
@@ -28,6 +29,7 @@ pub mod node;
 pub mod people;
 pub mod permissions;
 pub mod pki;
+mod race;
 mod setup;
 pub mod share;
 pub mod sso;

@@ -106,6 +106,31 @@ async fn a_task_needs_one_slot_and_waits_for_the_rate_limit() {
 }
 
 #[tokio::test]
+async fn concurrent_tasks_share_the_mount_that_one_of_them_enables() {
+    let fixture = Fixture::start().await;
+    let access = json!([{"prefix": "shared", "level": "read"}]);
+    for (route, fields) in [
+        (
+            "apps/add",
+            json!({"access": access, "login": {"method": "approle"}}),
+        ),
+        ("users/add", json!({})),
+    ] {
+        let requests = ["a", "b", "c", "d"].map(|name| {
+            let mut request = fields.clone();
+            request["name"] = json!(name);
+            request
+        });
+        let tasks = requests
+            .iter()
+            .map(|request| fixture.task(&fixture.root, route, request));
+        for response in join_all(tasks).await {
+            response.expect(200);
+        }
+    }
+}
+
+#[tokio::test]
 async fn concurrent_tasks_leave_settings_that_one_of_them_asked_for() {
     let fixture = Fixture::start().await;
     let requests = ["a", "b", "c", "d"].map(|prefix| team("same", prefix));

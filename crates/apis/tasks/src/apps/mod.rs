@@ -24,6 +24,7 @@ use crate::{
     Api, TaskError,
     people::revoke_all_app_tokens,
     permissions::Permissions,
+    race::replanning,
     setup::{
         SetupKind, SetupName, access, input,
         plan::{Expectation, Plan, Wanted},
@@ -39,11 +40,17 @@ use provider::LoginNeeds;
 use snippets::SnippetContext;
 
 pub async fn add(api: Api, request: AppRequest) -> Result<AppResult, TaskError> {
-    write(&api, request, Expectation::New).boxed().await
+    replanning(api, request, |api, request| {
+        async move { write(&api, request, Expectation::New).boxed().await }.boxed()
+    })
+    .await
 }
 
 pub async fn change(api: Api, request: AppRequest) -> Result<AppResult, TaskError> {
-    write(&api, request, Expectation::Existing).boxed().await
+    replanning(api, request, |api, request| {
+        async move { write(&api, request, Expectation::Existing).boxed().await }.boxed()
+    })
+    .await
 }
 
 pub async fn remove(api: Api, request: RemoveRequest) -> Result<TaskReport, TaskError> {

@@ -18,6 +18,7 @@ use crate::{
     Api, TaskError,
     api::strings,
     permissions::Permissions,
+    race::replanning,
     setup::{input, rules::Rules},
 };
 use changes::{Change, Changes, Undo, differences};
@@ -52,6 +53,10 @@ struct Plan<'a> {
 }
 
 pub fn connect(api: Api, request: ConnectRequest) -> BoxFuture<'static, Result<ConnectResult, TaskError>> {
+    replanning(api, request, try_connect)
+}
+
+fn try_connect(api: Api, request: ConnectRequest) -> BoxFuture<'static, Result<ConnectResult, TaskError>> {
     async move {
         let mut plan = Plan::new(&api, &request)?;
         let both = vec![DatabaseAccess::ReadOnly, DatabaseAccess::ReadWrite];

@@ -9,7 +9,7 @@ use super::{
     step,
     tokens::{self, Holder},
 };
-use crate::{Api, TaskError, permissions::Permissions};
+use crate::{Api, TaskError, permissions::Permissions, race::replanning};
 use conclave_proto::tasks::{
     SecretText, Step, StepOutcome, TaskReport,
     people::{AddUserRequest, PasswordRequest, Person, PersonResult, RemoveUserRequest, is_record_name},
@@ -56,6 +56,10 @@ impl<'a> NewUser<'a> {
 }
 
 pub fn add_user(api: Api, request: AddUserRequest) -> Running<PersonResult> {
+    replanning(api, request, try_add_user)
+}
+
+fn try_add_user(api: Api, request: AddUserRequest) -> Running<PersonResult> {
     async move {
         check_password(request.password.as_ref())?;
         let policies = checked_policies(&request.policies)?;

@@ -20,7 +20,7 @@ mod settings;
 
 pub use renewal::{install, renew, request_csr};
 
-use crate::{Api, TaskError, api::strings, setup::rules::Rules};
+use crate::{Api, TaskError, api::strings, race, setup::rules::Rules};
 use authorities::{Authority, NewAuthority};
 use conclave_proto::tasks::pki::{PkiRequest, PkiResult};
 use futures::{FutureExt, future::BoxFuture};
@@ -33,6 +33,10 @@ const TTL_S: u64 = 30 * DAY_S;
 const MAX_TTL_S: u64 = 90 * DAY_S;
 
 pub fn set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiResult, TaskError>> {
+    race::replanning(api, request, try_set_up)
+}
+
+fn try_set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiResult, TaskError>> {
     async move {
         let settings = Settings::new(&request, api.facts())?;
         let mut plan = Plan::begin(&api, request.dry_run, request.update).await?;
@@ -65,7 +69,12 @@ pub fn set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiRes
         if let Some(access) = request.acme {
             directory = Some(acme::plan_acme(&mut plan, api.facts(), &mount, &settings.role, access).await?);
         }
-        let (report, mut results) = plan.apply().await?;
+        let (report, mut results) = match plan.apply().await {
+            Ok(applied) => applied,
+            Err(error) => {
+                return Err(race::wait_for_winner(&api, &mount.route("issuer/default/json"), error).await);
+            }
+        };
         let mut rules = Rules::default();
         for route in ["issue", "sign"] {
             rules.allow(&mount.route(&format!("{route}/{}", settings.role)), &["update"]);

@@ -4,6 +4,7 @@ use crate::{
     Api, TaskError,
     api::{strings, typed},
     permissions::Permissions,
+    race,
 };
 use conclave_proto::tasks::{Step, StepOutcome, TaskReport};
 use conclave_vault_client::{Phrase, VaultRequest, objects::MountTable};
@@ -230,7 +231,7 @@ impl<'a> Plan<'a> {
                 request = request.query("renews", &id);
             }
             let reply = self.api.vault(request).await;
-            let reply = reply.map_err(|error| error.after(&self.report.steps[..index]))?;
+            let reply = reply.map_err(|error| race::explain(error).after(&self.report.steps[..index]))?;
             let response: Response = reply.parse().unwrap_or_default();
             let data = response.data.unwrap_or_default();
             results.extend(result_of(&data));

@@ -5,7 +5,7 @@ use super::{
     plan::{self, Mount, Plan},
     settings::{self, DAY_S},
 };
-use crate::{Api, TaskError};
+use crate::{Api, TaskError, race::replanning};
 use conclave_proto::tasks::{
     TaskReport,
     pki::{InstallIssuerRequest, IssuerCsrRequest, IssuerCsrResult, RenewIssuerRequest},
@@ -67,6 +67,13 @@ pub fn renew(api: Api, request: RenewIssuerRequest) -> BoxFuture<'static, Result
 }
 
 pub fn request_csr(
+    api: Api,
+    request: IssuerCsrRequest,
+) -> BoxFuture<'static, Result<IssuerCsrResult, TaskError>> {
+    replanning(api, request, try_request_csr)
+}
+
+fn try_request_csr(
     api: Api,
     request: IssuerCsrRequest,
 ) -> BoxFuture<'static, Result<IssuerCsrResult, TaskError>> {

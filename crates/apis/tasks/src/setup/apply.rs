@@ -21,6 +21,7 @@ use crate::{
     Api, TaskError,
     api::Reply,
     people::{revoke_all_app_tokens, revoke_app_tokens},
+    race,
 };
 use conclave_proto::tasks::{SecretText, Step, StepOutcome, TaskReport};
 use conclave_vault_client::{Reason, objects::MountTable};
@@ -120,8 +121,14 @@ impl Changes {
     }
 
     async fn write_all(&mut self, writer: &mut Writer<'_>, plan: &Plan) -> Result<(), TaskError> {
-        for object in &plan.shared {
-            writer.create_shared(object).await?;
+        for (index, object) in plan.shared.iter().enumerate() {
+            if let Err(error) = writer.create_shared(object).await {
+                let next = plan.shared.get(index + 1);
+                return Err(match next.filter(|next| next.kind == objects::CONFIGURATION) {
+                    Some(config) => race::wait_for_winner(writer.api, &config.path, error).await,
+                    None => error,
+                });
+            }
         }
         writer.fill_in(&mut self.settings);
         for change in &mut self.objects {
@@ -308,17 +315,10 @@ impl<'a> Writer<'a> {
             ))
         };
         if object.is_replaceable && self.api.read(path).await?.is_some() {
-            return Err(was_just_created());
+            return Err(was_just_created().with_reason(Reason::AlreadyInUse));
         }
-        let reply = match self.send(path, &data, object.secret.as_ref()).await {
-            Err(error) if error.reason == Reason::AlreadyInUse => {
-                return Err(TaskError::conflict(format!(
-                    "{}; if someone else is running a task, try again",
-                    error.message
-                )));
-            }
-            reply => reply?,
-        };
+        let reply = self.send(path, &data, object.secret.as_ref()).await;
+        let reply = reply.map_err(race::explain)?;
         self.note(object.kind, path, StepOutcome::Created, None);
         if let Some((placeholder, source)) = &object.id {
             let id = match source {

@@ -12,6 +12,7 @@ use crate::{
     Api, TaskError,
     node::Discovery,
     permissions::Permissions,
+    race::replanning,
     setup::{
         SSO_ROLE, SetupName,
         auth_mounts::{AuthMount, AuthMounts},
@@ -37,7 +38,10 @@ use settings::StoredSso;
 const DESCRIPTION: &str = "Single sign-on (conclave sso)";
 
 pub async fn set_up(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
-    write(&api, request).boxed().await
+    replanning(api, request, |api, request| {
+        async move { write(&api, request).boxed().await }.boxed()
+    })
+    .await
 }
 
 pub async fn show(api: Api, _: EmptyRequest) -> Result<Sso, TaskError> {

@@ -7,6 +7,7 @@ use super::administrators::{self, Administrators, keep_caller_an_administrator, 
 use crate::{
     Api, TaskError,
     permissions::unless_denied,
+    race::replanning,
     setup::{
         SetupName,
         auth_mounts::{AuthMount, AuthMounts},
@@ -26,7 +27,10 @@ use serde_json::json;
 const DESCRIPTION: &str = "Company directory (conclave sso ldap)";
 
 pub async fn set_up(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
-    write(&api, request).boxed().await
+    replanning(api, request, |api, request| {
+        async move { write(&api, request).boxed().await }.boxed()
+    })
+    .await
 }
 
 pub async fn show(api: Api, _: EmptyRequest) -> Result<Directory, TaskError> {
