@@ -275,11 +275,13 @@ groups:
           summary: The audit log of {{ $labels.job }} has not been archived for over a day
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavearchivestopped
 
+      # A node without an archive reports a pause while another node writes one, so too few targets prove nothing.
       - alert: ConclaveAuditArchiveFailing
         expr: |
           sum by (job) (increase(conclave_audit_archive_failures_total[1h])) > 2
           or
           min by (job) (min_over_time(conclave_audit_pruning_paused[5m])) == 1
+            unless count by (job) (up{job=~"conclave.*"}) < max by (job) (conclave_voters)
         labels:
           severity: warning
         annotations:

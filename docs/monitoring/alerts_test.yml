@@ -1491,6 +1491,12 @@ tests:
         values: 0x8
       - series: 'conclave_audit_pruning_paused{job="conclave-other",instance="standby"}'
         values: 1x8
+      - series: 'conclave_audit_pruning_paused{job="conclave-partial",instance="standby"}'
+        values: 1x8
+      - series: 'up{job="conclave-partial",instance="standby"}'
+        values: 1x8
+      - series: 'conclave_voters{job="conclave-partial",instance="standby"}'
+        values: 3x8
     alert_rule_test:
       - alertname: ConclaveAuditArchiveFailing
         eval_time: 2m

@@ -32,6 +32,8 @@ class Doctor:
     name: str
     pattern: str = ""
     options: tuple[str, ...] = ()
+    # The results that report the fault.
+    results: tuple[str, ...] = ("warn", "fail")
 
 
 @contextmanager
@@ -123,7 +125,8 @@ def require_lines(cluster: Cluster, lines: list[Doctor], traffic: Action, are_re
     outputs = {options: doctor(cluster, *options) for options in {line.options for line in lines}}
     for line in lines:
         findings = [finding for finding in outputs[line.options] if line.name in (finding["check"], line_name(finding))]
-        problems = [finding["message"] for finding in findings if finding["result"] in ("warn", "fail")]
+        results = line.results if are_reported else ("warn", "fail")
+        problems = [finding["message"] for finding in findings if finding["result"] in results]
         is_reported = any(re.search(line.pattern, message) for message in problems)
         assert is_reported == are_reported, f"{line} is {'reported' if is_reported else 'not reported'}: {findings}"
         # A line also disappears when `doctor` stops before its check.

@@ -12,10 +12,11 @@ from ..storage import DIRECTORY_FAULTS, limit_audit_log, restore
 def breaks_the_limit(lab: Lab) -> None:
     cluster = Cluster(lab)
     cluster.write(100)
-    filling = (Alert("ConclaveAuditFills"), Alert("ConclaveAuditNearlyFull"), Doctor("nodes", "secret reads are rejected"))
+    filling = (Alert("ConclaveAuditFills"), Alert("ConclaveAuditNearlyFull"))
     for mode in ("refuse-disclosures", "prune-archived"):
-        for state, factor in (("nearly full", 1.2), ("full", 0.5)):
-            with fault(cluster, f"the log is {state} with {mode}", *filling) as reported:
+        for state, factor, result in (("nearly full", 1.2, "warn"), ("full", 0.5, "fail")):
+            line = Doctor("nodes", "secret reads are rejected", results=(result,))
+            with fault(cluster, f"the log is {state} with {mode}", *filling, line) as reported:
                 limit_audit_log(cluster, f"{factor * cluster.nodes[0].scrape()['conclave_audit_bytes']:.0f}", mode)
                 reported()
                 limit_audit_log(cluster, "1TiB", mode)

@@ -502,6 +502,12 @@ async fn a_full_audit_log_blocks_reads_with_refuse_disclosures() {
     get.env("CONCLAVE_TIMEOUT_S", "1");
     assert_eq!(code(&run(get, &["get", "app/a"], b"")), 6);
     succeed(run(cluster.command(), &["audit", "list"], b""));
+    for (command, exit_code) in [("status", 0), ("doctor", 6)] {
+        let output = run(cluster.command(), &[command], b"");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("all secret reads are rejected now"), "{text}");
+        assert_eq!(code(&output), exit_code, "{text}");
+    }
     // An operator raises the limit.
     let raise = ["audit", "limit", "--bytes", "1000000", "--yes"];
     let raised = succeed(run(cluster.command(), &raise, b""));

@@ -586,6 +586,30 @@ async fn an_external_archiver_and_its_pause_are_reported_while_they_last() {
 }
 
 #[tokio::test]
+async fn a_pause_is_unknown_unless_every_member_reports_it() {
+    let builder = TestCluster::builder().nodes(3);
+    let cluster = builder.setting("audit.at_limit", "prune-archived").start().await;
+    let [directory, empty] = ["archive", "empty"].map(|name| cluster.path().join(name).display().to_string());
+    eventually("a failed run pauses pruning", TIMEOUT, async || {
+        // Pausing needs the newest state machine version, which a new cluster may not have yet.
+        cluster.succeed(&["audit", "archive", &directory]);
+        assert!(!cluster.run(&["audit", "archive", &empty]).status.success());
+        let text = cluster.succeed(&["status"]);
+        text.contains("pruning is paused").then_some(()).ok_or(text)
+    })
+    .await;
+    for name in ["status", "doctor"] {
+        let mut command = cluster.command();
+        command.env("CONCLAVE_ADDRESSES", cluster.api(0)).arg(name);
+        let text = String::from_utf8_lossy(&command.output().expect("it runs").stdout).into_owned();
+        assert!(
+            text.contains("pruning is unknown") && !text.contains("pruning is paused"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
     let builder = TestCluster::builder().nodes(1);
     let cluster = builder.setting("audit.at_limit", "prune-archived").start().await;

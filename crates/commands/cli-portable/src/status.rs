@@ -2,7 +2,7 @@
 
 use super::{
     CliError,
-    backup::BackupStatuses,
+    backup::{BackupStatuses, PruningNote},
     certificates, cluster_time,
     connection::Connection,
     engine_keys, external_effects,
@@ -107,6 +107,9 @@ impl Status {
                     .map(|(address, response)| row(address, response, find_standby(response).is_some()))
                     .collect();
                 super::output::write_line(&table(HEADINGS, &rows))?;
+                if let Some((outage, advice)) = audit_outage(&responses) {
+                    super::output::write_line(&format!("{outage}. {advice}"))?;
+                }
                 for (address, notes) in addresses.iter().zip(responses.iter().map(node_warnings)) {
                     for note in notes {
                         super::output::write_line(&format!("{address}: {note}"))?;
@@ -123,8 +126,10 @@ impl Status {
                 if let Some(summary) = backups.summary() {
                     super::output::write_line(&summary)?;
                 }
-                if let Some(warning) = backups.pruning_pause() {
-                    super::output::write_line(warning)?;
+                match backups.pruning_note(&client, &responses).await {
+                    Some(PruningNote::Paused(note)) => super::output::write_line(note)?,
+                    Some(PruningNote::Unknown(note)) => super::output::write_line(&note)?,
+                    None => {}
                 }
                 let failures = backups.failures(&addresses).into_iter();
                 for (address, failure) in failures.chain(backups.other_histories(&addresses)) {
@@ -316,6 +321,33 @@ fn role(role: NodeRole) -> &'static str {
     }
 }
 
+/// The message and the advice if a full audit log rejects secret reads, according to the node with the newest state.
+pub(super) fn audit_outage(responses: &[Result<NodeStatus, ClientError>]) -> Option<(String, &'static str)> {
+    let newest = responses
+        .iter()
+        .flatten()
+        .max_by_key(|status| status.applied_index);
+    let status = newest.filter(|status| status.audit_full_in_ms == Some(0))?;
+    let mut message = format!(
+        "the audit log is full, so all secret reads are rejected now: it has reached {}",
+        audit_usage(status)
+    );
+    if status.audit_at_limit == AuditLimitAction::PruneArchived {
+        message += "; pruning is paused until the archive is written and passes its check";
+    }
+    Some((
+        message,
+        "`conclave audit limit --max-size SIZE` raises the limit.",
+    ))
+}
+
+fn audit_usage(status: &NodeStatus) -> String {
+    format!(
+        "its limit of {} bytes ({} used; {} of {} entries are archived)",
+        status.audit_limit_bytes, status.audit_bytes, status.audit_archived_records, status.audit_records
+    )
+}
+
 /// The warnings to print below the table for one node.
 pub(super) fn node_warnings(response: &Result<NodeStatus, ClientError>) -> Vec<String> {
     let status = match response {
@@ -360,21 +392,15 @@ pub(super) fn node_warnings(response: &Result<NodeStatus, ClientError>) -> Vec<S
     if status.joint && !status.removed {
         notes.push("a membership change is in progress (joint consensus)".to_owned());
     }
-    if let Some(full_in_ms) = status.audit_full_in_ms.filter(|ms| *ms < AUDIT_WARNING_MS) {
-        let when = match full_in_ms {
-            0 => "now: the audit log has reached its limit of".to_owned(),
-            _ => format!(
-                "in {:.1} days, when the audit log reaches its limit of",
-                full_in_ms as f64 / DAY_MS as f64
-            ),
-        };
+    if let Some(full_in_ms) = status
+        .audit_full_in_ms
+        .filter(|ms| (1..AUDIT_WARNING_MS).contains(ms))
+    {
         notes.push(format!(
-            "secret reads are rejected {when} {} bytes ({} used; {} of {} entries are archived)",
-            status.audit_limit_bytes, status.audit_bytes, status.audit_archived_records, status.audit_records
+            "secret reads are rejected in {:.1} days, when the audit log reaches {}",
+            full_in_ms as f64 / DAY_MS as f64,
+            audit_usage(status)
         ));
-        if full_in_ms == 0 && status.audit_at_limit == AuditLimitAction::PruneArchived {
-            notes.push("pruning is paused until the archive is written and passes its check".to_owned());
-        }
     }
     if status.out_of_space {
         notes.push(format!("no space: {} bytes are free", status.free_bytes));
@@ -436,6 +462,19 @@ pub(super) mod tests {
         alone.quorum_lost = true;
         let warnings = node_warnings(&Ok(alone));
         assert!(warnings[0].contains("no majority"), "{warnings:?}");
+    }
+
+    #[test]
+    fn only_the_newest_state_shows_that_the_audit_log_is_full() {
+        let node = |applied_index, full_in_ms| {
+            let mut node = status("a");
+            (node.applied_index, node.audit_full_in_ms) = (Some(applied_index), Some(full_in_ms));
+            node
+        };
+        assert!(audit_outage(&[Ok(node(4, 0)), Ok(node(3, 1))]).is_some());
+        assert_eq!(audit_outage(&[Ok(node(3, 0)), Ok(node(4, 1))]), None);
+        let warnings = [0, 1].map(|full_in_ms| node_warnings(&Ok(node(3, full_in_ms))).len());
+        assert_eq!(warnings, [0, 1]);
     }
 
     #[test]

@@ -59,9 +59,15 @@ impl AuditCapacity {
                 Some(unarchived_records as f64 / audit.records.max(1) as f64)
             }
         };
+        // As in apply, reads continue at any size while the oldest entry only waits to be pruned.
+        let awaits_pruning = retention.at_limit == AuditLimitAction::PruneArchived
+            && !is_paused
+            && oldest
+                .first()
+                .is_some_and(|(key, _)| key.index < retention_state.archived_before);
         let full_in_ms = unprunable_fraction.map(|part| {
             let free_bytes = retention.limit_bytes as f64 - part * audit.bytes as f64;
-            (free_bytes.max(0.0) / bytes_per_ms) as u64
+            ((free_bytes.max(0.0) / bytes_per_ms) as u64).max(u64::from(awaits_pruning))
         });
         let staying_bytes = unprunable_fraction.map_or(0, |part| (part * audit.bytes as f64) as u64);
         let is_never_full = match retention.at_limit {

@@ -3,7 +3,7 @@
 
 mod status;
 
-pub(crate) use status::BackupStatuses;
+pub(crate) use status::{BackupStatuses, PruningNote};
 
 use crate::{
     CliError,

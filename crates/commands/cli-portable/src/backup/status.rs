@@ -15,6 +15,12 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// Each node's status, in the order of the client's addresses. It is empty for a node that does not respond or is too old.
 pub(crate) struct BackupStatuses(Vec<BackupHealth>);
 
+/// A sentence about pruning that waits for an archiver.
+pub(crate) enum PruningNote {
+    Paused(&'static str),
+    Unknown(String),
+}
+
 impl BackupStatuses {
     /// Asks the nodes that returned their status.
     pub(crate) async fn fetch(client: &Client, responses: &[Result<Status, ClientError>]) -> Self {
@@ -89,13 +95,41 @@ impl BackupStatuses {
         Some(text)
     }
 
-    /// The warning that an external archiver has paused pruning. A node with its own archive would resume it.
-    pub(crate) fn pruning_pause(&self) -> Option<&'static str> {
-        let is_paused = self.0.iter().any(|health| health.pruning_paused)
-            && self.statuses().all(|status| status.archive.is_none());
-        is_paused.then_some(
-            "pruning is paused until `conclave audit archive` succeeds, so secret reads fail when the audit log is full",
-        )
+    /// Whether an external archiver has paused pruning. A node without an archive reports the same while another node writes
+    /// one, so it takes every member's report to tell.
+    pub(crate) async fn pruning_note(
+        &self,
+        client: &Client,
+        responses: &[Result<Status, ClientError>],
+    ) -> Option<PruningNote> {
+        let position = self.0.iter().position(|health| health.pruning_paused)?;
+        if self.statuses().any(|status| status.archive.is_some()) {
+            return None;
+        }
+        let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
+        let reason = match node.members().await {
+            Ok(list) => {
+                let has_reported = |id: u64| {
+                    self.0.iter().zip(responses).any(|(health, response)| {
+                        health.pruning_paused
+                            && response.as_ref().is_ok_and(|status| status.node_id == Some(id))
+                    })
+                };
+                let others = list.members.iter().filter(|member| !has_reported(member.id));
+                let names: Vec<&str> = others.map(|member| member.name.as_str()).collect();
+                if names.is_empty() {
+                    return Some(PruningNote::Paused(
+                        "pruning is paused until `conclave audit archive` succeeds, so secret reads fail when the audit log is full",
+                    ));
+                }
+                format!("{} did not report", names.join(", "))
+            }
+            Err(error) => format!("the members could not be listed: {error}"),
+        };
+        Some(PruningNote::Unknown(format!(
+            "the state of audit log pruning is unknown: it waits for `conclave audit archive` unless another member has an \
+             audit.archive, and {reason}"
+        )))
     }
 
     /// Each failure, with the address of the node that reports it.

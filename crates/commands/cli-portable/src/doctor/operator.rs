@@ -7,9 +7,9 @@ use super::{
     report::{Check, Finding, Report},
 };
 use crate::{
-    backup::BackupStatuses,
+    backup::{BackupStatuses, PruningNote},
     standby,
-    status::{differing_grants, fetch_standbys, node_warnings, pending_upgrade},
+    status::{audit_outage, differing_grants, fetch_standbys, node_warnings, pending_upgrade},
 };
 use conclave_client::{Client, ClientError};
 use conclave_proto::{
@@ -67,6 +67,9 @@ pub(super) async fn check(client: &Client, probes: &[Probe], report: &mut Report
             advice,
         ));
     }
+    if let Some((outage, advice)) = audit_outage(&responses) {
+        report.add(Finding::fail(Check::Nodes, outage, advice));
+    }
     let addresses: Vec<String> = probes.iter().map(|probe| probe.address.clone()).collect();
     if let Some(note) = differing_grants(&addresses, &responses) {
         let advice = "Copy the same grants file to every node, and reload them.";
@@ -93,6 +96,14 @@ pub(super) async fn check(client: &Client, probes: &[Probe], report: &mut Report
     );
     let backups = BackupStatuses::fetch(client, &responses).await;
     check_backups(&backups, &addresses, report);
+    match backups.pruning_note(client, &responses).await {
+        Some(PruningNote::Paused(note)) => {
+            let advice = "Run `conclave audit archive` on the archive, and correct what it reports.";
+            report.add(Finding::warn(Check::Backups, note, advice));
+        }
+        Some(PruningNote::Unknown(note)) => report.add(Finding::skip(Check::Backups, &note)),
+        None => {}
+    }
     if let Some(position) = probes
         .iter()
         .position(|probe| probe.state() == Some(HealthState::Leader))
@@ -180,10 +191,6 @@ fn check_backups(backups: &BackupStatuses, addresses: &[String], report: &mut Re
         Some(summary) if backups.is_unknown() => report.add(Finding::skip(Check::Backups, &summary)),
         Some(summary) => report.add(Finding::ok(Check::Backups, summary)),
         None => report.add(Finding::skip(Check::Backups, "no node has a [backup] section")),
-    }
-    if let Some(warning) = backups.pruning_pause() {
-        let advice = "Run `conclave audit archive` on the archive, and correct what it reports.";
-        report.add(Finding::warn(Check::Backups, warning, advice));
     }
     for (address, failure) in backups.failures(addresses) {
         let advice = storage_advice(&failure);
