@@ -106,10 +106,10 @@ async fn a_correction_gives_right_dates_and_brings_nothing_back() {
     let user = root.with(&token);
     let misdated = read(&user, "identity/oidc/token/r").await;
 
+    let plan = cluster.succeed(&["cluster", "correct-time", "--dry-run"]);
     assert!(
-        cluster
-            .succeed(&["cluster", "correct-time", "--dry-run"])
-            .contains("go back by 10.0 days")
+        plan.contains("go back by 10.0 days") && plan.contains("needs a CLI of 0.5"),
+        "{plan}"
     );
     let other_plan = CorrectTime {
         dry_run: false,

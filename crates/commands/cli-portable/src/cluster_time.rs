@@ -77,7 +77,8 @@ fn describe(plan: &TimeCorrectionPlan) -> String {
         TimeChange::None => "There is nothing to correct.".to_owned(),
         TimeChange::Back => format!(
             "Dates go back by {period}. Tokens, leases and secrets keep their remaining lifetimes, and what has expired stays expired.\n\
-             If the wrong time may have discarded revocations, their CRL or KRL is withheld until you settle it."
+             If the wrong time may have discarded revocations, their CRL or KRL is withheld until you settle it.\n\
+             `audit export --until` then needs a CLI of 0.5 or later."
         ),
         TimeChange::Forward => format!(
             "The time advances by {period}. Tokens, leases and secrets that expire in that period expire now, permanently."
