@@ -104,7 +104,15 @@ impl Verdicts {
     /// Checks that all of them mention `gap` and that none claims completeness, or the opposite.
     #[track_caller]
     fn assert_gap(&self, gap: &str, has_gap: bool) {
-        for text in [&self.export, &self.text].into_iter().chain(&self.python) {
+        let export = &self.export;
+        assert_eq!(export.to_lowercase().contains(gap), has_gap, "{export}");
+        self.assert_verifiers_gap(gap, has_gap);
+    }
+
+    /// Like [`Self::assert_gap`], for a bundle that the CLI did not write.
+    #[track_caller]
+    fn assert_verifiers_gap(&self, gap: &str, has_gap: bool) {
+        for text in [&self.text].into_iter().chain(&self.python) {
             assert_eq!(text.to_lowercase().contains(gap), has_gap, "{text}");
         }
         assert_eq!(self.text.contains("all records"), !has_gap, "{}", self.text);
@@ -186,7 +194,7 @@ async fn after_a_correction_entries_are_dated_right_and_misdated_ones_are_found_
     }
     // Such a bundle begins early, among the misdated entries.
     export_like_release_0_4(&cluster, after_ms).await;
-    Verdicts::of_last_bundle(&cluster, String::new()).assert_gap("time was wrong", true);
+    Verdicts::of_last_bundle(&cluster, String::new()).assert_verifiers_gap("time was wrong", true);
 }
 
 /// That release compares the header's period with raw times, and allows one entry on each side. The bundle must have a put.
