@@ -547,6 +547,8 @@ impl StoreClient {
             self.client.set_responder(responder);
             error
         })?;
+        // A proxy may have written the response that led here.
+        self.client.set_responder(Responder::Node);
         Ok(values.into_iter().flatten().collect())
     }
 
