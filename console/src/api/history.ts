@@ -15,6 +15,7 @@ export const changeHeaders = ({ key, title }: ChangeLabel) => ({ "X-Conclave-Cha
 
 export interface HistoryQuery {
   since_ms?: number;
+  until_ms?: number;
   change?: string;
   secrets?: { location: { namespace: string; mount: string }; name?: string; prefix?: string };
   configuration?: { namespace?: string; kind?: string; mount?: string; name?: string };
@@ -55,6 +56,8 @@ export interface SecretEvent {
   /** `null` if its mount was removed. An absent part is the default. */
   location: { namespace?: string; mount?: string } | null;
   name: string;
+  /** Its name before a move, if the user may read that name. */
+  previous_name?: string;
   action: string;
   is_new: boolean;
   active_before: number | null;

@@ -101,3 +101,18 @@ test("a rollback skips a version that was only staged", async ({ page, cluster }
   await confirmDialog(page, "Roll back");
   expect(String(await cluster.get("skipped"))).toBe("1");
 });
+
+test("a rollback reads all of history, also under a former name", async ({ page, cluster }) => {
+  await cluster.put("former", "1");
+  await cluster.put("former", "2", { activate: false });
+  await cluster.put("former", "3");
+  // More changes than one page has.
+  for (let count = 0; count < 55; count++) {
+    await cluster.native("store/metadata", { secret: "former", edit: { description: `${count}` } });
+  }
+  await cluster.native("store/move", { secret: "former", to: "renamed" });
+  await logIn(page, cluster, "ada", "/secrets/secret/renamed");
+  await choose(page, "More actions", "Roll back to version 1");
+  await confirmDialog(page, "Roll back");
+  expect(String(await cluster.get("renamed"))).toBe("1");
+});

@@ -185,10 +185,10 @@ function MoreActions({ secret, onReplace }: { secret: OpenSecret; onReplace: (()
   const active = findVersion(info, info?.active);
   const mayRollBack = secret.allowed.has("activate") && (info?.versions.length ?? 0) > 1;
   const events = useResource(
-    async (signal) => (mayRollBack ? loadEvents(ref, signal) : []),
-    [mayRollBack, info?.active],
+    async (signal) => (mayRollBack && info ? loadEvents(ref, info, signal) : []),
+    [mayRollBack, info?.active, info?.state],
   );
-  const previous = info && !events.isLoading && findVersion(info, previousVersion(info, events.data ?? []));
+  const previous = info && events.data && findVersion(info, previousVersion(info, events.data));
   const copyName = async () => (await copyText(printedSecret(ref))) && toast("The name is copied.");
   return (
     <Menu

@@ -51,12 +51,35 @@ pub struct DirectorySecret {
     pub is_metadata_hidden: bool,
 }
 
+/// The request of `store/permissions`. A node of release 0.4 or older rejects the fields after `secret`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PermissionsRequest {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// Further names in the same mount.
+    #[serde(default)]
+    pub other_secrets: Vec<String>,
+    /// The actions to test. `None`: all.
+    pub actions: Option<Vec<String>>,
+}
+
+impl PermissionsRequest {
+    /// The most names in a request, including `secret`.
+    pub const SECRETS_MAX: usize = 256;
+}
+
 /// The response of `store/permissions`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[non_exhaustive]
 pub struct SecretPermissions {
     /// The allowed actions. Most are named after their `store/` route.
     pub actions: Vec<String>,
+    /// The same for each of [`PermissionsRequest::other_secrets`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_actions: Vec<Vec<String>>,
 }
 
 /// The request of `env/parse`.

@@ -72,8 +72,8 @@ pub struct ListSecrets {
     pub after: String,
     /// The page size: at most [`Self::LIMIT_MAX`], and by default [`Self::LIMIT_DEFAULT`].
     pub limit: Option<usize>,
-    /// Whether to set [`SecretSummary::is_protected`] and [`SecretSummary::is_locked`], which takes lookups for each
-    /// secret. A node of release 0.4 or older rejects it.
+    /// Whether to set [`SecretSummary::is_protected`], [`SecretSummary::is_locked`] and [`SecretSummary::disabled_versions`],
+    /// which takes lookups for each secret. A node of release 0.4 or older rejects it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub with_protection: bool,
 }
@@ -118,6 +118,9 @@ pub struct SecretSummary {
     /// As in [`DescribedState`]. Set only with [`ListSecrets::with_protection`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_locked: bool,
+    /// Those of `versions` that cannot be read. Set only with [`ListSecrets::with_protection`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disabled_versions: Vec<u32>,
 }
 
 /// The request of `store/info` and `store/delete`.
@@ -418,6 +421,10 @@ pub struct VersionsRequest {
     /// If it is empty, the node chooses.
     #[serde(default)]
     pub versions: Vec<u32>,
+    /// The version that must be active, or 0 for none. An undeletion takes it only with `versions`. A node of release 0.4
+    /// or older rejects it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cas: Option<u32>,
 }
 
 /// The versions that a request changed.

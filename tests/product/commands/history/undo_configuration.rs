@@ -1,6 +1,7 @@
 //! What an undo restores of configuration, and what it refuses.
 
 use super::{Cli, last_id, put, start, start_of_last_change, write_policy};
+use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::json;
 
 fn undo_last(cli: &Cli<'_>) -> String {
@@ -213,4 +214,24 @@ async fn a_deleted_group_stays_deleted_if_a_parent_is_hidden() {
     owner.expect(&undo_child, 0, &["Changed 2 objects"]);
     let child = admin.json("api read identity/group/name/web-child");
     assert_eq!(child["data"]["parent_group_ids"], json!([parent_id]));
+}
+
+#[tokio::test]
+async fn the_write_that_restores_a_group_spares_a_namesake() {
+    const BY_NAME: &str = "identity/group/name/web";
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    let write = |if_id: &str, policy: &str| json!({"if_id": if_id, "name": "web", "policies": [policy]});
+    root.post(BY_NAME, write("deleted", "old")).await.expect(400);
+    let group = root.post(BY_NAME, write("", "new")).await.expect(200).json();
+    let id = group["data"]["id"].as_str().expect("an ID");
+    let by_id = format!("identity/group/id/{id}");
+    for path in ["identity/group", BY_NAME, by_id.as_str()] {
+        root.post(path, write(id, "new")).await.expect(204);
+        for if_id in ["", "deleted"] {
+            root.post(path, write(if_id, "old")).await.expect(400);
+        }
+        let group = root.get(BY_NAME).await.expect(200).json();
+        assert_eq!(group["data"]["policies"], json!(["new"]), "{path}");
+    }
 }

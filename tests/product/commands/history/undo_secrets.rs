@@ -2,7 +2,7 @@
 
 use super::{Cli, last_change, last_id, put, start, start_of_last_change};
 use conclave_client::KeyedClient;
-use conclave_testkit::{TestCluster, vault::Vault};
+use conclave_testkit::{TestCluster, scaleway::Scaleway, vault::Vault};
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 
@@ -137,6 +137,58 @@ async fn an_undo_needs_the_permissions_for_all_its_steps() {
     let editor = admin.with_rules("editor", &rules);
     editor.expect(&format!("undo {id} --yes"), 4, &["nothing was changed", "app/K1"]);
     assert_eq!(admin.succeed("get app/K0"), "new");
+}
+
+#[tokio::test]
+async fn a_large_plan_checks_the_permissions_on_each_secret() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let id = import(&admin, 260, "new");
+    // K99 is the last name, so it is not in the first request.
+    let rules = [
+        ("secret/metadata/app/*", "read list"),
+        ("secret/data/app/*", "read delete"),
+        ("secret/data/app/K99", "read"),
+    ];
+    let editor = admin.with_rules("editor", &rules);
+    let denial = "lack soft-delete-active on app/K99";
+    editor.expect(&format!("undo {id} --yes"), 4, &["nothing was changed", denial]);
+    assert_eq!(admin.succeed("get app/K0"), "new");
+}
+
+#[tokio::test]
+async fn a_large_plan_lists_an_earlier_version_that_is_disabled() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (admin, scaleway) = (Cli::administrator(&cluster), Scaleway::full(&cluster).await);
+    let secret = scaleway.create("db", json!({"path": "/app"})).await;
+    let id = secret["id"].as_str().expect("an ID");
+    scaleway.add(id, b"old").await;
+    let disable = format!("secrets/{id}/versions/1/disable");
+    scaleway.post(&disable, json!({})).await.expect(200);
+    put(&admin, "app/db", "new");
+    let time = start_of_last_change(&admin);
+    import(&admin, MANY, "new");
+    let undo = format!("undo --to {time} --prefix app/ --delete-new --dry-run");
+    admin.expect(&undo, 1, &["app/db: version 1 is destroyed, expired or disabled"]);
+}
+
+#[tokio::test]
+async fn an_undeletion_can_require_the_active_version() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let writer = KeyedClient::of_cluster(&cluster.client_as(Some(&cluster.identity("cn:writer"))));
+    put(&admin, "app/db", "one");
+    admin.succeed("secret soft-delete app/db");
+    put(&admin, "app/db", "two");
+    let undelete = async |versions: Value, cas: u32| {
+        let request = json!({"secret": "app/db", "versions": versions, "cas": cas});
+        let response = writer.post_once("/conclave/v1/store/undelete", &request).await;
+        response.expect("a response").read::<Value>().expect("JSON")
+    };
+    assert_eq!(undelete(json!([]), 2).await["error"]["code"], "invalid_request");
+    assert_eq!(undelete(json!([1]), 1).await["error"]["code"], "conflict");
+    admin.expect("get app/db --version 1", 3, &[]);
+    assert_eq!(undelete(json!([1]), 2).await["versions"], json!([1]));
 }
 
 #[tokio::test]

@@ -15,9 +15,8 @@ use conclave_api::token_auth::SecretAccess;
 use conclave_audit::Subject;
 use conclave_catalog::index::DescribedSecret;
 use conclave_cluster::model::{Action, Version};
-use conclave_proto::{
-    browse::{DirectoryPage, DirectorySecret, ListDirectory, SecretPermissions},
-    store::SecretRequest,
+use conclave_proto::browse::{
+    DirectoryPage, DirectorySecret, ListDirectory, PermissionsRequest, SecretPermissions,
 };
 use conclave_service::operations::{Depth, FolderQuery};
 use conclave_types::{calendar, grants::Action as Right, plaintext::Plaintext};
@@ -75,12 +74,19 @@ fn to_directory_secret(secret: DescribedSecret, has_info: bool) -> DirectorySecr
 
 /// Lists the actions that the caller's grants or policies allow. It does not look at the secret, so it is not audited.
 pub(crate) async fn permissions(call: Call) -> Result<Json<SecretPermissions>, NativeError> {
-    let request: SecretRequest = call.parse_body()?;
-    let secret = parse_name(&request.secret)?;
+    let request: PermissionsRequest = call.parse_body()?;
+    if request.other_secrets.len() >= PermissionsRequest::SECRETS_MAX {
+        let reason = format!("must have fewer than {} entries", PermissionsRequest::SECRETS_MAX);
+        return Err(invalid_field("other_secrets", &reason));
+    }
+    let mut secrets = vec![parse_name(&request.secret)?];
+    for secret in &request.other_secrets {
+        secrets.push(parse_name(secret)?);
+    }
     confirm_caller(&call).await?;
     let mount = KvMount::resolve(&call, &request.location, Action::List, &request.secret).await?;
     let on_secret = |error| mount.error(error, &request.secret);
-    let (app, name) = (&call.app, mount.store.secret(secret));
+    let app = &call.app;
     let caller = mount.lister().await.map_err(on_secret)?;
     let grants = caller.current_grants();
     if grants.is_empty() {
@@ -123,23 +129,32 @@ pub(crate) async fn permissions(call: Call) -> Result<Json<SecretPermissions>, N
         ),
     ];
     let mut permissions = SecretPermissions::default();
-    for (action, required_permissions, access) in actions {
-        if !is_supported(mount.kind, action) {
-            continue;
+    for secret in secrets {
+        let (name, mut allowed_actions) = (mount.store.secret(secret), Vec::new());
+        for (action, required_permissions, access) in actions {
+            let is_requested = request
+                .actions
+                .as_ref()
+                .is_none_or(|actions| actions.iter().any(|requested| requested == action));
+            if !is_requested || !is_supported(mount.kind, action) {
+                continue;
+            }
+            let is_allowed = match call.credential.token() {
+                Some(token) => token
+                    .would_allow(&name, access, action == "create")
+                    .await
+                    .map_err(on_secret)?,
+                None => required_permissions
+                    .iter()
+                    .all(|&right| grants.allows(right, &name)),
+            };
+            if is_allowed {
+                allowed_actions.push(action.to_owned());
+            }
         }
-        let is_allowed = match call.credential.token() {
-            Some(token) => token
-                .would_allow(&name, access, action == "create")
-                .await
-                .map_err(on_secret)?,
-            None => required_permissions
-                .iter()
-                .all(|&right| grants.allows(right, &name)),
-        };
-        if is_allowed {
-            permissions.actions.push(action.to_owned());
-        }
+        permissions.other_actions.push(allowed_actions);
     }
+    permissions.actions = permissions.other_actions.remove(0);
     Ok(Json(permissions))
 }
 

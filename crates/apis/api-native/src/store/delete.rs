@@ -3,6 +3,7 @@
 use super::{
     mount::{AuthorizedSecret, KvMount, MountKind, parse_name},
     parse_version, versions_changed,
+    write::cas_condition,
 };
 use crate::{
     audit::invalid_field,
@@ -74,6 +75,9 @@ pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, Nat
 pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
     let request: VersionsRequest = call.parse_body()?;
     let (name, mut versions) = (parse_name(&request.secret)?, parse_versions(&request.versions)?);
+    if request.cas.is_some() && versions.is_empty() {
+        return Err(invalid_field("cas", "needs `versions`"));
+    }
     let mount = KvMount::resolve(&call, &request.location, Action::Restore, &request.secret).await?;
     // A KV v1 mount has no versions to undelete, but an import may have scheduled a secret's deletion.
     if mount.kind == MountKind::KvV1 && versions.is_empty() {
@@ -95,7 +99,7 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
         // This changes nothing, but checks the permission and that the secret exists.
         Change::Undelete(Vec::new())
     } else {
-        Change::All(versions.clone(), UNDELETE)
+        Change::AllIf(versions.clone(), UNDELETE, cas_condition(request.cas))
     };
     let response = match operations
         .change_and_see(&secret.caller, &secret.name, change, deadline)

@@ -12,7 +12,7 @@ use crate::{
 };
 use axum::response::{IntoResponse, Response};
 use conclave_api::{ApiResponse, AppState, token_auth::SecretAccess};
-use conclave_cluster::model::{Action, Version};
+use conclave_cluster::model::{Action, Version, VersionState};
 use conclave_proto::{
     messages::ErrorCode,
     store::{
@@ -31,6 +31,7 @@ use conclave_types::{
     plaintext,
 };
 use hyper::StatusCode;
+use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
 
 pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
@@ -81,6 +82,7 @@ fn add_protection(
     mut page: SecretPage,
 ) -> Result<SecretPage, OperationError> {
     let (keyring, view) = (app.sealer.keyring()?, app.cluster.view());
+    let mut summaries = BTreeMap::new();
     for (summary, secret) in page.secrets.iter_mut().zip(secrets) {
         let name_key = keyring.name_key(&store.secret(secret.name));
         if !summary.is_metadata_hidden
@@ -89,6 +91,16 @@ fn add_protection(
             let description = view.secret_description(&id)?;
             summary.is_protected = description.is_some_and(|description| description.settings.protected);
             summary.is_locked = view.secret_at(&Operations::write_lock_key(name_key))?.is_some();
+            summaries.insert(id.0, (id, summary));
+        }
+    }
+    // The cursor needs ascending IDs.
+    let mut cursor = view.version_cursor();
+    for (id, summary) in summaries.into_values() {
+        for version in cursor.versions_at(&id, view.time_ms())? {
+            if version.state == VersionState::Disabled {
+                summary.disabled_versions.push(version.version.get());
+            }
         }
     }
     Ok(page)

@@ -72,7 +72,7 @@ pub(super) fn write_rules(kind: MountKind, activate: bool, cas: Option<u32>) -> 
     rules
 }
 
-fn cas_condition(cas: Option<u32>) -> CasCondition {
+pub(super) fn cas_condition(cas: Option<u32>) -> CasCondition {
     match cas.map(Version::new) {
         None => CasCondition::Anything,
         Some(None) => CasCondition::Nothing,

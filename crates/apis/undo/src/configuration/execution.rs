@@ -40,7 +40,12 @@ pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [Undo
         let api = api.in_namespace(&step.namespace);
         let is_last = fields == step.target;
         let fields = fields.map(|fields| nesting::with_new_ids(fields, &new_ids));
-        let mut outcome = write(&api, step, fields.as_ref(), &mut states[index]).await;
+        // A deleted group is written by name, and its state says nothing about a namesake.
+        let group_id = step.member_id.as_ref().map(|id| {
+            let successor_id = new_ids.get(id).or(step.has_successor.then_some(id));
+            successor_id.cloned().unwrap_or_default()
+        });
+        let mut outcome = write(&api, step, fields.as_ref(), group_id, &mut states[index]).await;
         if outcome.is_ok() && phase == Phase::NestedGroup {
             outcome = api.read(&step.path).await.map(|group| {
                 let id = group.and_then(|group| group["id"].as_str().map(str::to_owned));
@@ -91,11 +96,13 @@ fn phases(step: &ObjectStep, steps: &[ObjectStep]) -> Vec<(Phase, Option<Fields>
     }
 }
 
-/// Writes or deletes the object if it has `state`, verifies the result, and updates `state`.
+/// Writes or deletes the object if it has `state`, verifies the result, and updates `state`. `group_id` is the ID that a
+/// group must have, or empty if it must not exist.
 async fn write(
     api: &Api,
     step: &ObjectStep,
     fields: Option<&Fields>,
+    group_id: Option<String>,
     state: &mut String,
 ) -> Result<(), TaskError> {
     let unverified = |error: TaskError| {
@@ -107,7 +114,8 @@ async fn write(
             api.read(&step.path).await.map_err(unverified)?.is_none()
         }
         Some(fields) => {
-            let body = request_body(api, step, fields).await?;
+            let mut body = request_body(api, step, fields).await?;
+            body.extend(group_id.map(|id| ("if_id".to_owned(), json!(id))));
             api.if_state(state).write(&step.path, &body).await?;
             verify(api, step, fields, state).await.map_err(unverified)?
         }

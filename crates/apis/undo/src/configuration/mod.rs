@@ -65,6 +65,8 @@ pub(super) struct ObjectStep {
     members: BTreeMap<String, MemberDifference>,
     /// For a group that is created again: the ID by which the steps of its parents list it.
     member_id: Option<String>,
+    /// Whether an interrupted undo has created that group. `member_id` is then its ID.
+    has_successor: bool,
 }
 
 /// What the plan finds out about one object.
@@ -290,6 +292,7 @@ async fn examine(
         target,
         members: BTreeMap::new(),
         member_id: None,
+        has_successor: false,
     };
     let has_changed = !is_on_the_way(
         step.current.as_ref(),
@@ -327,6 +330,7 @@ async fn examine(
                 Some(_) => return Ok(Finding::impossible("another group has its name now")),
                 None => {}
             }
+            step.has_successor = finding.successor_id.is_some();
             step.member_id = finding.successor_id.clone().or_else(|| nesting::group_id(event));
         }
     }

@@ -70,8 +70,7 @@ async fn execute_step(api: &Api, step: &SecretStep) -> Result<(), TaskError> {
                 "store/undelete"
             }
             Action::Undelete { versions, active } => {
-                require_active(api, step, *active).await?;
-                body["versions"] = json!(versions);
+                (body["versions"], body["cas"]) = (json!(versions), json!(active.unwrap_or(0)));
                 "store/undelete"
             }
             Action::Activate { version, active } => {

@@ -30,8 +30,6 @@ pub(super) struct Goal {
     deleted: BTreeSet<u32>,
     /// What no action restores.
     pub(super) omissions: BTreeSet<&'static str>,
-    /// Whether any change enabled or disabled versions since.
-    pub(super) has_switched_versions: bool,
 }
 
 /// One request. `active` is the version that must be active when it is executed.
@@ -115,14 +113,7 @@ impl Goal {
             true => timeline.last_selected().name.clone(),
             false => first.previous_name.as_ref().unwrap_or(&first.name).clone(),
         };
-        let has_switched_versions = timeline.0.iter().any(|entry| {
-            matches!(
-                entry.event.action,
-                SecretAction::EnableVersions | SecretAction::DisableVersions
-            )
-        });
         Self {
-            has_switched_versions,
             name,
             active,
             live,

@@ -14,7 +14,7 @@ pub(super) use execution::execute;
 
 use super::{obstacle, timeline::Timeline, warn_of_new};
 use conclave_proto::{
-    browse::SecretPermissions,
+    browse::{PermissionsRequest, SecretPermissions},
     history::{SecretAction, SecretEvent},
     messages::ErrorCode,
     printed_name,
@@ -30,12 +30,15 @@ use futures::{StreamExt, TryStreamExt, stream};
 use goal::{Action, Decision, Goal};
 use serde::{Serialize, de::IgnoredAny};
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::once,
+};
 
 /// The concurrent requests of one undo: as many as of an import, and half of a node's default limit for a principal.
 const CONCURRENCY: usize = 64;
-/// In a larger plan, the permissions on one secret stand for its directory.
-const CHECKED_SECRETS_MAX: usize = 256;
+/// The most secrets that a denial names.
+const DENIED_SECRETS_MAX: usize = 256;
 
 /// What an undo does to one secret.
 #[derive(Serialize)]
@@ -207,19 +210,24 @@ async fn has_versions(api: &Api, location: &Location) -> Result<bool, TaskError>
 }
 
 async fn check_permissions(api: &Api, steps: &[SecretStep]) -> Result<(), TaskError> {
-    let (mut checks, mut checked) = (Vec::new(), BTreeSet::new());
+    // By mount and required actions.
+    let mut groups: BTreeMap<(String, BTreeSet<&str>), Vec<&SecretStep>> = BTreeMap::new();
     for step in steps {
-        let required: BTreeSet<&str> = step
+        let required = step
             .actions
             .iter()
             .flat_map(Action::permissions)
             .copied()
             .collect();
-        let directory = step.name.rsplit_once('/').map_or("", |(directory, _)| directory);
-        if checked.insert((step.location.to_string(), directory, required.clone()))
-            || steps.len() <= CHECKED_SECRETS_MAX
-        {
-            checks.push(missing_permission(api, step, required));
+        groups
+            .entry((step.location.to_string(), required))
+            .or_default()
+            .push(step);
+    }
+    let mut checks = Vec::new();
+    for ((_, required), steps) in &groups {
+        for batch in steps.chunks(PermissionsRequest::SECRETS_MAX) {
+            checks.push(missing_permissions(api, batch, required));
         }
     }
     let missing: Vec<_> = stream::iter(checks)
@@ -227,22 +235,32 @@ async fn check_permissions(api: &Api, steps: &[SecretStep]) -> Result<(), TaskEr
         .boxed()
         .try_collect()
         .await?;
-    match Vec::from_iter(missing.into_iter().flatten()) {
+    match Vec::from_iter(missing.into_iter().flatten().take(DENIED_SECRETS_MAX)) {
         missing if missing.is_empty() => Ok(()),
         missing => Err(TaskError::lacking(missing)),
     }
 }
 
-async fn missing_permission(
+/// `steps` are in one mount, and there is at least one.
+async fn missing_permissions(
     api: &Api,
-    step: &SecretStep,
-    mut required: BTreeSet<&'static str>,
-) -> Result<Option<MissingPermission>, TaskError> {
-    let request = json!({ "location": step.location, "secret": step.name });
+    steps: &[&SecretStep],
+    required: &BTreeSet<&str>,
+) -> Result<Vec<MissingPermission>, TaskError> {
+    let (first, others) = (steps[0], Vec::from_iter(steps[1..].iter().map(|step| &step.name)));
+    let request = json!({ "location": first.location, "secret": first.name, "other_secrets": others, "actions": required });
     let granted: SecretPermissions = api.native_post("store/permissions", &request).await?;
-    required.retain(|action| granted.actions.iter().all(|granted| granted != action));
-    Ok((!required.is_empty()).then(|| MissingPermission {
-        path: printed(&step.location, &step.name),
-        capabilities: required.into_iter().map(str::to_owned).collect(),
-    }))
+    let mut missing = Vec::new();
+    for (step, actions) in steps
+        .iter()
+        .zip(once(granted.actions).chain(granted.other_actions))
+    {
+        let mut capabilities: Vec<String> = required.iter().copied().map(str::to_owned).collect();
+        capabilities.retain(|action| !actions.contains(action));
+        if !capabilities.is_empty() {
+            let path = printed(&step.location, &step.name);
+            missing.push(MissingPermission { path, capabilities });
+        }
+    }
+    Ok(missing)
 }

@@ -19,7 +19,7 @@ const PAGES_MAX: usize = 20;
 #[derive(Default)]
 pub(super) struct Observation {
     pub(super) active: Option<u32>,
-    /// The versions that are not deleted.
+    /// The versions that can be read.
     pub(super) live: BTreeSet<u32>,
     /// The versions that can be undeleted. The time is the highest possible one if it is unknown.
     pub(super) deleted_at_ms: BTreeMap<u32, u64>,
@@ -46,12 +46,11 @@ pub(super) async fn observe(
             let Some(secret) = listing.remove(name) else {
                 return false;
             };
-            let live = BTreeSet::from_iter(secret.versions);
-            // A listing omits deleted versions, even the active one, and does not show which are disabled.
+            let mut live = BTreeSet::from_iter(secret.versions);
+            live.retain(|version| !secret.disabled_versions.contains(version));
+            // A listing omits deleted versions, even the active one.
             let is_enough = |goal: &&Goal| {
-                let must_be_described =
-                    goal.has_switched_versions || (secret.is_protected && goal.live.is_empty());
-                !must_be_described
+                (!secret.is_protected || !goal.live.is_empty())
                     && goal.live.is_subset(&live)
                     && (secret.active.is_some() || (goal.active.is_none() && live.is_empty()))
             };

@@ -51,6 +51,11 @@ pub(super) const MEMBER_ENDS: &str = "member_ends_ms";
 fn request_fields() -> Vec<Field> {
     let mut fields = vec![
         field("id", Kind::Text, "The ID of the group to update."),
+        field(
+            "if_id",
+            Kind::Text,
+            "The ID that the group must have, or empty if it must not exist.",
+        ),
         field("name", Kind::Text, "Its name, unique in the namespace."),
         field(
             "type",
@@ -273,6 +278,7 @@ async fn upsert(
         member_ends_ms: fields.deserialized(MEMBER_ENDS, "an object with Unix milliseconds by entity ID")?,
         groups: members("member_group_ids")?,
     };
+    let required_id = fields.string("if_id")?;
     SETTINGS.update(&mut Group::default(), fields)?;
     if request
         .member_ends_ms
@@ -288,6 +294,11 @@ async fn upsert(
         let existing_group = key.and_then(|key| key.find(&groups));
         if let (None, Some(GroupKey::Id(_))) = (existing_group, key) {
             return Err(OperationError::Invalid("invalid group ID".to_owned()));
+        }
+        let existing_id = existing_group.map_or("", |group| group.id.as_str());
+        if required_id.as_ref().is_some_and(|id| id.as_str() != existing_id) {
+            let reason = "if_id does not match: a group of this name has been created, renamed or deleted";
+            return Err(OperationError::Invalid(reason.to_owned()));
         }
         let mut group = request.build_group(existing_group, &groups, now_ms)?;
         SETTINGS

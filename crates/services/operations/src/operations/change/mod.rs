@@ -15,7 +15,7 @@ pub use versions::{UNDELETE, USER_DELETION};
 pub(super) use versions::{audit_action_and_verb, detail};
 
 use super::{
-    Caller, OperationError, Operations, SecretDetails, SecretFacts, Target,
+    Caller, CasCondition, OperationError, Operations, SecretDetails, SecretFacts, Target,
     call::{Call, LogPosition},
     resolved_target::ResolvedTarget,
     target::TargetResolver,
@@ -41,6 +41,8 @@ pub enum Change<'a> {
     Destroy(Vec<Version>),
     /// Changes the state of all these versions atomically. Fails if one is missing or cannot be changed.
     All(Vec<Version>, VersionChange),
+    /// As [`Self::All`], if the active version meets the condition.
+    AllIf(Vec<Version>, VersionChange, CasCondition),
     /// Updates the metadata, name and version settings, or creates the secret without a version. The function
     /// is called again after a conflict.
     Configure(&'a ConfigureSecretFn<'a>),
@@ -170,6 +172,11 @@ impl Operations {
             Change::All(versions, change) => {
                 attempt
                     .change_versions(versions, change, InvalidVersionPolicy::Refused)
+                    .await
+            }
+            Change::AllIf(versions, change, cas) => {
+                attempt
+                    .change_versions_if(versions, change, InvalidVersionPolicy::Refused, cas)
                     .await
             }
             Change::Configure(configure) => attempt.configure(configure).await,

@@ -2,13 +2,13 @@
 
 use super::{ChangeAttempt, ChangeResult, VersionSelection, scheduled_deletion::SecretsAtName};
 use crate::operations::{
-    Caller, OperationError, Operations,
+    Caller, CasCondition, OperationError, Operations,
     call::{Call, LogPosition, by_name_key, single_step_result},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::{CHANGED_VERSIONS_MAX, CHECKED_RETENTION, FETCH},
-    command::{Operation, Precondition, VersionChange},
+    command::{Operation, Precondition, StepRejection, VersionChange},
     model::{Action, NameKey, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName};
@@ -54,6 +54,18 @@ impl ChangeAttempt<'_> {
         change: VersionChange,
         unfit: InvalidVersionPolicy,
     ) -> Result<ChangeResult, OperationError> {
+        self.change_versions_if(versions, change, unfit, CasCondition::Anything)
+            .await
+    }
+
+    /// The same with check-and-set, which a destruction with [`InvalidVersionPolicy::LeftOut`] does not support.
+    pub(super) async fn change_versions_if(
+        &self,
+        versions: Vec<Version>,
+        change: VersionChange,
+        unfit: InvalidVersionPolicy,
+        cas: CasCondition,
+    ) -> Result<ChangeResult, OperationError> {
         if versions.len() > CHANGED_VERSIONS_MAX {
             return Err(OperationError::Invalid(format!(
                 "{} versions are named; at most {CHANGED_VERSIONS_MAX} can be changed in one request",
@@ -95,10 +107,17 @@ impl ChangeAttempt<'_> {
                 refuse_destroyed: false,
             },
         };
-        let response = call.propose(operation).await?;
+        let mut step = call.step(operation);
+        step.preconditions.extend(cas.precondition(name_key));
+        let response = call.propose_steps(vec![step]).await?;
         let applied = LogPosition::from(&response);
-        single_step_result(response.outcome)??;
-        Ok(self.result_at(applied))
+        match single_step_result(response.outcome)? {
+            Ok(_) => Ok(self.result_at(applied)),
+            Err(StepRejection::Precondition { .. }) if cas != CasCondition::Anything => {
+                Err(OperationError::CheckAndSet)
+            }
+            Err(rejection) => Err(rejection.into()),
+        }
     }
 
     /// Destroys versions in whichever secret of this name has them.
