@@ -483,6 +483,8 @@ pub(super) struct Decision {
     is_token_invalid: bool,
     /// `None` if policies do not restrict the caller.
     pub(super) acl: Option<Arc<Acl>>,
+    /// When the first part of the ACL expires.
+    pub(super) expires_ms: Option<u64>,
     pub(super) preconditions: Vec<Precondition>,
 }
 
@@ -530,6 +532,7 @@ impl PolicyAuthorizer {
                 .map(|presented_token| presented_token.token.clone()),
             is_token_invalid: false,
             acl: None,
+            expires_ms: None,
             preconditions,
         };
         let is_restricted = |presented_token: &&PresentedToken| !presented_token.token.content.is_root();
@@ -546,10 +549,11 @@ impl PolicyAuthorizer {
                 granularity,
                 deadline,
             );
-            let (acl, acl_preconditions) = acl_future.await?;
-            decision.permission = self.evaluate(&acl, deadline).await?;
-            decision.acl = Some(acl);
-            decision.preconditions.extend(acl_preconditions);
+            let token_acl = acl_future.await?;
+            decision.permission = self.evaluate(&token_acl.acl, deadline).await?;
+            decision.acl = Some(token_acl.acl);
+            decision.expires_ms = token_acl.expires_ms;
+            decision.preconditions.extend(token_acl.preconditions);
         }
         Ok(decision)
     }

@@ -42,6 +42,12 @@ pub trait Authorizer: Send + Sync {
         None
     }
 
+    /// The state time from which the latest decision may be outdated without a write, because a policy, rule or
+    /// membership expires.
+    fn expires_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// The mount path by which the request reached this store, and whether it is a KV version 1 mount.
     fn kv_mount(&self, _store: &StorePath) -> Option<(&str, bool)> {
         None
@@ -236,6 +242,11 @@ impl AuthzPreconditions {
         self.reauthorize(granularity, deadline).await
     }
 
+    /// See [`Authorizer::expires_ms`].
+    pub fn expires_ms(&self) -> Option<u64> {
+        self.0.as_ref()?.authorizer.expires_ms()
+    }
+
     /// See [`Authorizer::kv_mount`].
     pub fn kv_mount(&self, store: &StorePath) -> Option<(&str, bool)> {
         self.0.as_ref()?.authorizer.kv_mount(store)
@@ -273,6 +284,14 @@ impl Authorizer for CombinedAuthorizer {
     fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
         let first = self.first.changed_grants(before);
         first.or_else(|| self.second.changed_grants(before))
+    }
+
+    fn expires_ms(&self) -> Option<u64> {
+        self.first
+            .expires_ms()
+            .into_iter()
+            .chain(self.second.expires_ms())
+            .min()
     }
 
     fn kv_mount(&self, store: &StorePath) -> Option<(&str, bool)> {

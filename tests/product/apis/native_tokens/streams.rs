@@ -4,6 +4,7 @@ use super::{AUDITOR, Bearer, OPERATOR, one_node};
 use conclave_testkit::{TIMEOUT, requests::metric, vault::Vault};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
+use std::time::Duration;
 use tokio::time::timeout;
 
 struct Stream {
@@ -152,4 +153,46 @@ async fn requests_do_not_wake_the_change_streams_of_other_secrets() {
         stream.read_until("denied").await;
         assert!(!stream.received.contains("busy/"), "{}", stream.received);
     }
+}
+
+#[tokio::test]
+async fn a_change_stream_closes_at_the_first_request_after_its_policy_expires() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    let policy = r#"path "secret/*" { capabilities = ["read", "list"] }"#;
+    let bearer = Bearer::with_policy(&cluster, "watcher", policy).await;
+    root.put("other", json!({"a": "b"})).await;
+    let mut stream = Stream::open(&bearer, "events/stream?secret=app").await;
+    root.post("sys/policies/acl/watcher", json!({"policy": policy, "ttl": "2s"}))
+        .await
+        .expect(204);
+    let requests = async {
+        loop {
+            root.get("secret/data/other").await.expect(200);
+        }
+    };
+    // The first heartbeat, after 15 s, would close it too.
+    tokio::select! {
+        result = timeout(Duration::from_secs(12), stream.read_until("denied")) => result.expect("it closes"),
+        () = requests => {}
+    }
+}
+
+#[tokio::test]
+async fn an_audit_stream_gets_the_details_that_change_streams_skip() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    let policy = r#"path "secret/*" { capabilities = ["read", "list"] }"#;
+    let watcher = Bearer::with_policy(&cluster, "watcher", policy).await;
+    let auditor = Bearer::with_policy(&cluster, "auditor", AUDITOR).await;
+    let mut changes = Stream::open(&watcher, "events/stream").await;
+    root.put("app", json!({"a": "b"})).await;
+    root.get("secret/data/app").await.expect(200);
+    changes.read_until("dev.conclave.secret.").await;
+    let mut audit = Stream::open(&auditor, "audit/stream?after=0&action=get").await;
+    audit.read_until(r#""subject":"app""#).await;
+    root.put("later", json!({"a": "b"})).await;
+    root.get("secret/data/later").await.expect(200);
+    audit.read_until(r#""subject":"later""#).await;
+    changes.read_until(r#""subject":"later""#).await;
 }

@@ -30,13 +30,13 @@ struct CachedAcl {
 }
 
 impl AclCache {
-    /// Returns the ACL, if it was built from these inputs and no part of it has expired.
-    pub(super) fn get(&self, inputs: AclInputs, now_ms: u64) -> Option<Arc<Acl>> {
+    /// Returns the ACL and its expiry, if it was built from these inputs and no part of it has expired.
+    pub(super) fn get(&self, inputs: AclInputs, now_ms: u64) -> Option<(Arc<Acl>, Option<u64>)> {
         let guard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = guard.as_ref().filter(|entry| {
             entry.inputs == inputs && entry.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
         })?;
-        entry.acl.upgrade()
+        Some((entry.acl.upgrade()?, entry.expires_ms))
     }
 
     /// Replaces the ACL. `expires_ms` is the earliest expiry of the policies and memberships that it was built from.
@@ -87,7 +87,7 @@ mod tests {
         assert!(cache.get(inputs(1, Some(1)), 0).is_none());
         cache.set(inputs(1, Some(1)), &acl, None);
         let cached_acl = cache.get(inputs(1, Some(1)), u64::MAX);
-        assert!(cached_acl.is_some_and(|cached_acl| Arc::ptr_eq(&cached_acl, &acl)));
+        assert!(cached_acl.is_some_and(|(cached_acl, _)| Arc::ptr_eq(&cached_acl, &acl)));
         for changed in [inputs(2, Some(1)), inputs(1, Some(2)), inputs(1, None)] {
             assert!(cache.get(changed, 0).is_none());
         }

@@ -32,6 +32,14 @@ const RULE_BYTES: usize = 256;
 /// An upper estimate of how much longer a policy's text gets when its templates are filled in.
 const TEMPLATE_GROWTH: usize = 16;
 
+/// A token's ACL, and what it remains valid under.
+pub struct TokenAcl {
+    pub acl: Arc<Acl>,
+    pub preconditions: Vec<Precondition>,
+    /// When the first of its policies, rules and memberships expires.
+    pub expires_ms: Option<u64>,
+}
+
 /// Returns a token's ACL, and preconditions on the records that it was built from. The caller must handle
 /// `root` itself.
 pub async fn acl_for_token(
@@ -41,7 +49,8 @@ pub async fn acl_for_token(
     granularity: PreconditionGranularity,
     deadline: Instant,
 ) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
-    acl_with_cache(app, namespace, token, None, granularity, deadline).await
+    let token_acl = acl_with_cache(app, namespace, token, None, granularity, deadline).await?;
+    Ok((token_acl.acl, token_acl.preconditions))
 }
 
 /// Like [`acl_for_token`], and uses this token's `cache` unless preconditions on single records are needed.
@@ -52,7 +61,7 @@ pub async fn acl_with_cache(
     cache: Option<&AclCache>,
     granularity: PreconditionGranularity,
     deadline: Instant,
-) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
+) -> Result<TokenAcl, OperationError> {
     let (registry, home, now_ms) = (app.operations.registry(), &namespace.home, expiry_clock_ms(app));
     let (mut entity, mut preconditions) = (None::<TokenEntity>, Vec::new());
     if let Some(id) = &token.entity {
@@ -63,7 +72,11 @@ pub async fn acl_with_cache(
         }
         if !token_entity.is_enabled() {
             let empty_acl = Acl::from_policies([], &Identity::default(), now_ms);
-            return Ok((empty_acl.into(), preconditions));
+            return Ok(TokenAcl {
+                acl: empty_acl.into(),
+                preconditions,
+                expires_ms: None,
+            });
         }
         entity = Some(token_entity);
     }
@@ -73,9 +86,13 @@ pub async fn acl_with_cache(
         records: records.unchanged(),
         entity: entity.as_ref().map(|entity| entity.precondition),
     };
-    if let Some(acl) = cache.and_then(|cache| cache.get(inputs, now_ms)) {
+    if let Some((acl, expires_ms)) = cache.and_then(|cache| cache.get(inputs, now_ms)) {
         preconditions.push(inputs.records);
-        return Ok((acl, preconditions));
+        return Ok(TokenAcl {
+            acl,
+            preconditions,
+            expires_ms,
+        });
     }
     let member = match entity {
         Some(TokenEntity {
@@ -124,21 +141,26 @@ pub async fn acl_with_cache(
             preconditions.push(lookup.unchanged);
             policies.extend(effective(lookup.record, name, now_ms).map(|policy| (name.as_str(), policy)));
         }
-        return Ok((compiler.acl(&policies, has_stale_groups)?, preconditions));
-    }
-    preconditions.push(inputs.records);
-    for name in names.iter() {
-        policies.extend(find(&records, name, now_ms)?.map(|policy| (name.as_str(), policy)));
+    } else {
+        preconditions.push(inputs.records);
+        for name in names.iter() {
+            policies.extend(find(&records, name, now_ms)?.map(|policy| (name.as_str(), policy)));
+        }
     }
     let acl = compiler.acl(&policies, has_stale_groups)?;
+    let expiries = policies
+        .iter()
+        .filter_map(|(_, policy)| policy.fields().expires_ms);
+    let next_change_ms = member.as_ref().and_then(|member| member.version.next_change_ms);
+    let expires_ms = expiries.chain(next_change_ms).chain(acl.valid_until_ms()).min();
     if let Some(cache) = cache {
-        let expiries = policies
-            .iter()
-            .filter_map(|(_, policy)| policy.fields().expires_ms);
-        let next_change_ms = member.as_ref().and_then(|member| member.version.next_change_ms);
-        cache.set(inputs, &acl, expiries.chain(next_change_ms).min());
+        cache.set(inputs, &acl, expires_ms);
     }
-    Ok((acl, preconditions))
+    Ok(TokenAcl {
+        acl,
+        preconditions,
+        expires_ms,
+    })
 }
 
 /// Finds a policy by its name.

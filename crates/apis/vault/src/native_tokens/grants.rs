@@ -73,6 +73,7 @@ pub(super) async fn grant(
         policies,
         rules,
         current: Mutex::new(initial.clone()),
+        expires_ms: Mutex::new(decision.expires_ms),
         initial,
     });
     let basis =
@@ -91,6 +92,7 @@ struct TokenGrants {
     rules: GrantRules,
     initial: Arc<Grants>,
     current: Mutex<Arc<Grants>>,
+    expires_ms: Mutex<Option<u64>>,
 }
 
 impl TokenGrants {
@@ -112,6 +114,7 @@ impl Authorizer for TokenGrants {
             let decision = self.policies.decide_after_barrier(granularity, deadline).await?;
             let grants = Arc::new(self.rules.apply(&decision, deadline).await?);
             *self.current.lock().unwrap_or_else(PoisonError::into_inner) = grants;
+            *self.expires_ms.lock().unwrap_or_else(PoisonError::into_inner) = decision.expires_ms;
             Ok(AuthzDecision {
                 is_allowed: decision.is_allowed(),
                 by: decision.preconditions,
@@ -121,6 +124,10 @@ impl Authorizer for TokenGrants {
 
     fn note_use_spent(&self) {
         self.policies.note_use_spent();
+    }
+
+    fn expires_ms(&self) -> Option<u64> {
+        *self.expires_ms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {

@@ -2,6 +2,7 @@
 
 use super::{
     event::{self, EntryPosition},
+    interest::needs_details,
     numbering::EventNumbering,
 };
 use crate::operations::StreamKind;
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use conclave_audit::{AuditEntry, CommitmentCache, log_name};
 use conclave_cluster::{
     audit::{LostRange, lost_ranges},
+    model::Ciphertext,
     state::{AuditFilter, StateView},
 };
 use conclave_seal::Keyring;
@@ -20,6 +22,8 @@ pub(super) struct Batch {
     /// The number of entries before the first.
     pub(super) after: u64,
     pub(super) records: Vec<BatchEntry>,
+    /// What it was read for. For changes, it has no audit events, and only the details that change streams need.
+    pub(super) kind: StreamKind,
     /// Whether no more entries followed when it was read.
     pub(super) is_all: bool,
     /// Whether the node's grants or revoked certificates changed since the feed's previous batch.
@@ -48,6 +52,7 @@ impl Batch {
         Self {
             after: position,
             records: Vec::new(),
+            kind: StreamKind::Audit,
             is_all: true,
             follows_reload: false,
             key_term: 0,
@@ -76,6 +81,7 @@ impl Batch {
         (keyring, commitments): (&Keyring, &CommitmentCache),
         after: u64,
         limit: usize,
+        kind: StreamKind,
     ) -> io::Result<Self> {
         let (tree, gaps) = (view.audit_tree()?, lost_ranges(view)?);
         let after = LostRange::skip(&gaps, after);
@@ -95,10 +101,15 @@ impl Batch {
         // The entries of a batch are consecutive, so it ends before the next lost range.
         let before_loss = gaps.iter().find_map(|range| range.first_leaf.checked_sub(after));
         let limit = before_loss.map_or(limit, |entries| entries.min(limit as u64) as usize);
-        let page = view.audit(&no_filter, Some(first), limit, false)?;
+        let mut page = view.audit(&no_filter, Some(first), limit, false)?;
         let (log, numbering) = (log_name(keyring), EventNumbering::from_state(view)?);
         let key_terms = page.records.iter().map(|(_, record)| record.sealed.key_term);
         let key_term = key_terms.max().unwrap_or(0);
+        for (_, record) in &mut page.records {
+            if kind == StreamKind::Changes && !needs_details(record.action, record.outcome) {
+                record.sealed = Ciphertext::nothing();
+            }
+        }
         let mut records = Vec::with_capacity(page.records.len());
         let (mut audit_events, mut change_events) = (String::new(), String::new());
         let entries = AuditEntry::open_all(view, keyring, commitments, &page.records)?;
@@ -108,7 +119,10 @@ impl Batch {
                 leaf,
                 number: numbering.event_id(leaf + 1),
             };
-            let audit_event = event::render_audit_event(position, &entry);
+            let audit_event = match kind {
+                StreamKind::Audit => event::render_audit_event(position, &entry),
+                StreamKind::Changes => String::new(),
+            };
             let change_event = event::render_change_event(position, &entry);
             records.push(BatchEntry {
                 name: name(&entry),
@@ -120,6 +134,7 @@ impl Batch {
         Ok(Self {
             after,
             records,
+            kind,
             is_all: page.next.is_none(),
             follows_reload: false,
             key_term,

@@ -6,9 +6,13 @@
 //! batches, is notified, and blocks no other.
 
 use super::{batch::Batch, index::WaiterIndex, source::EntrySource};
+use crate::operations::StreamKind;
 use conclave_identity::Authenticator;
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -22,6 +26,8 @@ pub(super) struct Feed {
     authenticator: Arc<Authenticator>,
     /// The subscribers that wait here are not woken by the broadcast.
     pub(super) index: WaiterIndex,
+    /// The number of subscribers that need every entry's details. While there are none, batches are read for changes.
+    pub(super) audit_reader_count: AtomicUsize,
     /// The broadcasting task's sender, while that runs.
     batches: Mutex<broadcast::WeakSender<Arc<Batch>>>,
 }
@@ -49,6 +55,7 @@ impl Feed {
             source,
             authenticator,
             index: WaiterIndex::default(),
+            audit_reader_count: AtomicUsize::new(0),
             batches: Mutex::new(sender.downgrade()),
         }
     }
@@ -95,7 +102,11 @@ async fn broadcast_batches(feed: Arc<Feed>, batches: broadcast::Sender<Arc<Batch
     while batches.receiver_count() > 0 {
         let start = Instant::now();
         let view = source.view();
-        let Ok(mut batch) = source.read(&view, position, BATCH_ENTRIES_MAX).await else {
+        let kind = match feed.audit_reader_count.load(Ordering::Relaxed) {
+            0 => StreamKind::Changes,
+            _ => StreamKind::Audit,
+        };
+        let Ok(mut batch) = source.read(&view, position, BATCH_ENTRIES_MAX, kind).await else {
             return;
         };
         let (applied_index, is_all) = (view.applied_index(), batch.is_all);

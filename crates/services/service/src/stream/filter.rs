@@ -79,6 +79,7 @@ impl Filter {
     pub(super) fn name_patterns(&self) -> Option<Vec<String>> {
         match (self.streamed, &self.selector) {
             (StreamKind::Audit, _) => None,
+            _ if self.is_for_vault => None,
             (StreamKind::Changes, Some(selector)) => selector.name_patterns(),
             (StreamKind::Changes, None) => Some(vec![Pattern::EVERYTHING.to_owned()]),
         }

@@ -7,7 +7,7 @@ use super::{
     reader::{NextEntries, Reader},
     source::EntrySource,
 };
-use crate::operations::OperationError;
+use crate::operations::{OperationError, StreamKind};
 use conclave_audit::AuditEntry;
 use futures::{FutureExt, future::BoxFuture};
 use std::ops::RangeInclusive;
@@ -29,7 +29,7 @@ impl Streams {
     /// Creates a follower that starts after a position.
     pub fn follow(&self, position: u64) -> AuditFollower {
         AuditFollower {
-            reader: self.read_after(position),
+            reader: self.read_after(position, StreamKind::Audit),
             source: self.source.clone(),
         }
     }

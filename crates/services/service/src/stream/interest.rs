@@ -12,6 +12,9 @@ use conclave_cluster::{
     state::StateView,
 };
 
+/// Stands for the revocations of all PKI mounts, which any client certificate depends on. No lease has this ID.
+pub(super) const CERTIFICATES: LeaseId = LeaseId(*b"pki-certificates");
+
 /// What an entry means for change streams.
 #[derive(Clone, Copy)]
 pub(super) enum Topic<'e> {
@@ -34,18 +37,23 @@ pub(super) struct Interest {
 }
 
 impl Interest {
-    /// Adds the leases in these preconditions, their ancestors and their expiries. `None` if one cannot be read.
+    /// Adds the leases in these preconditions, their ancestors and their expiries. `None` if one is invalid or
+    /// cannot be read.
     pub(super) fn add_leases(&mut self, view: &StateView, preconditions: &[Precondition]) -> Option<()> {
         for precondition in preconditions {
-            let mut next = match *precondition {
-                Precondition::Living { lease } => Some(lease),
-                _ => None,
+            let Precondition::Living { lease } = *precondition else {
+                continue;
             };
-            while let Some(id) = next {
-                let lease = view.lease(id, 0).ok()??;
-                self.leases.push(id);
+            let mut lease = view.lease(lease, 0).ok()?.filter(|lease| lease.is_living)?;
+            loop {
+                self.leases.push(lease.lease);
                 self.due_ms = self.due_ms.min(lease.ends_ms.unwrap_or(u64::MAX));
-                next = lease.parent;
+                let Some(parent) = lease.parent else { break };
+                // A valid lease without a valid parent was orphaned.
+                let Some(parent) = view.lease(parent, 0).ok()?.filter(|parent| parent.is_living) else {
+                    break;
+                };
+                lease = parent;
             }
         }
         Some(())
@@ -76,12 +84,22 @@ impl Batch {
     }
 }
 
+/// Whether a change stream may need an entry's encrypted details. If not, the entry has no topic.
+pub(super) fn needs_details(action: Action, outcome: OutcomeKind) -> bool {
+    outcome == OutcomeKind::Done
+        && !matches!(
+            action,
+            Action::Get | Action::Info | Action::List | Action::Use | Action::Login | Action::Grant
+        )
+}
+
 /// An entry's topic. `None`: it concerns no change stream.
 fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
     let entry = &record.entry;
-    if entry.outcome != OutcomeKind::Done {
+    if !needs_details(entry.action, entry.outcome) {
         return None;
     }
+    let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
     // The state machine ensures that the action matches the operation (rule 13).
     match entry.action {
         // These only read, prune the audit log or create a lease.
@@ -93,6 +111,9 @@ fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
         | Action::Prune
         | Action::Login
         | Action::Grant => None,
+        Action::Revoke if details.is_some_and(|details| details.certificate.is_some()) => {
+            Some(Topic::Lease(CERTIFICATES))
+        }
         Action::Redeem | Action::Renew | Action::Refill | Action::Revoke => {
             Some(entry.lease.map_or(Topic::Access, Topic::Lease))
         }
@@ -111,5 +132,48 @@ fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
             None => Some(Topic::Access),
         },
         Action::Operate => Some(Topic::Access),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_audit::AuditEntry;
+    use conclave_cluster::model::AuditKey;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn the_revocation_of_a_certificate_concerns_all_client_certificates() {
+        let lease = LeaseId([1; 16]);
+        for (certificate, expected) in [(json!({}), CERTIFICATES), (Value::Null, lease)] {
+            let details = json!({
+                "api": "vault", "format": 1, "node": "a", "principal": "cn:a", "remote": "", "request_id": "",
+                "certificate": certificate,
+            });
+            let entry = AuditEntry {
+                key: AuditKey {
+                    index: 1,
+                    position: 0,
+                    step: 0,
+                },
+                time_ms: 0,
+                offset_ms: 0,
+                action: Action::Revoke,
+                outcome: OutcomeKind::Done,
+                version: None,
+                lease: Some(lease),
+                node_id: 1,
+                attempts: 1,
+                plain: Ok(Some(serde_json::from_value(details).unwrap())),
+                doubt: None,
+            };
+            let record = BatchEntry {
+                entry,
+                name: None,
+                audit_event: 0..0,
+                change_event: None,
+            };
+            assert!(matches!(topic(&record), Some(Topic::Lease(id)) if id == expected));
+        }
     }
 }

@@ -40,7 +40,7 @@ pub use open_streams::{OpenStream, StreamLimitError};
 pub use session::StreamSession;
 pub use source::StreamStart;
 
-use crate::operations::{OperationError, Operations};
+use crate::operations::{OperationError, Operations, StreamKind};
 use conclave_cluster::node::Cluster;
 use conclave_config::LimitsSection;
 use conclave_identity::Authenticator;
@@ -116,7 +116,7 @@ impl Streams {
     }
 
     /// Creates a reader that starts after a position.
-    fn read_after(&self, position: u64) -> Reader {
-        Reader::new(self.source.clone(), self.feed.clone(), position)
+    fn read_after(&self, position: u64, kind: StreamKind) -> Reader {
+        Reader::new(self.source.clone(), self.feed.clone(), position, kind)
     }
 }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::operations::{OperationError, StreamKind};
 use bytes::Bytes;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use tokio::{
     sync::broadcast::{Receiver, error::RecvError},
     time::{Instant, timeout_at},
@@ -28,6 +28,8 @@ pub(super) struct Reader {
     /// Subscribed before the state is read, so that no entry is missed.
     live: Receiver<Arc<Batch>>,
     is_behind: bool,
+    /// The [kind of batches](Batch::kind) that it needs.
+    kind: StreamKind,
 }
 
 /// The next entries of a stream.
@@ -51,13 +53,17 @@ pub(super) struct Watcher<'s> {
 const PAGE_SIZE: usize = 128;
 
 impl Reader {
-    pub(super) fn new(source: EntrySource, feed: Arc<Feed>, position: u64) -> Self {
+    pub(super) fn new(source: EntrySource, feed: Arc<Feed>, position: u64, kind: StreamKind) -> Self {
+        if kind == StreamKind::Audit {
+            feed.audit_reader_count.fetch_add(1, Ordering::Relaxed);
+        }
         Self {
             live: feed.subscribe(),
             source,
             feed,
             position,
             is_behind: true,
+            kind,
         }
     }
 
@@ -79,7 +85,7 @@ impl Reader {
     ) -> Result<Option<NextEntries>, OperationError> {
         loop {
             if self.is_behind {
-                let batch = self.source.catch_up(self.position, PAGE_SIZE).await?;
+                let batch = self.source.catch_up(self.position, PAGE_SIZE, self.kind).await?;
                 self.is_behind = !batch.is_all;
                 if !batch.records.is_empty() {
                     return Ok(Some(self.take(Arc::new(batch))));
@@ -101,6 +107,10 @@ impl Reader {
                     Continuity::Later => self.is_behind = true,
                     Continuity::Known if watcher.is_some() && batch.follows_reload => return Ok(None),
                     Continuity::Known => {}
+                    // The feed read it before this reader was counted.
+                    Continuity::Here if self.kind == StreamKind::Audit && batch.kind != self.kind => {
+                        self.is_behind = true;
+                    }
                     Continuity::Here => {
                         if watcher.is_none_or(|watcher| watcher.interest.is_in(&batch, watcher.filter)) {
                             return Ok(Some(self.take(batch)));
@@ -126,6 +136,14 @@ impl Reader {
         };
         self.position = next_entries.batch.end_position();
         next_entries
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        if self.kind == StreamKind::Audit {
+            self.feed.audit_reader_count.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 

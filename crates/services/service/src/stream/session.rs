@@ -9,7 +9,7 @@ use super::{
     Filter, OpenStream, Reader, Streams,
     batch::BatchEntry,
     event::{self, EntryPosition},
-    interest::Interest,
+    interest::{CERTIFICATES, Interest},
     numbering::EventNumbering,
     reader::{NextEntries, Watcher},
 };
@@ -89,9 +89,13 @@ impl StreamSession {
         let keyring = streams.sealer.keyring()?;
         let now = Instant::now();
         open.set_position(position);
+        let batch_kind = match filter.name_patterns() {
+            Some(_) => StreamKind::Changes,
+            None => StreamKind::Audit,
+        };
         Ok(Self {
             source: format!("{}/{}", log_name(&keyring), filter.streamed.as_str()),
-            reader: streams.read_after(position),
+            reader: streams.read_after(position, batch_kind),
             numbering: EventNumbering::from_state(&streams.source.view())?,
             asks_time: filter
                 .until_ms
@@ -242,12 +246,14 @@ impl StreamSession {
         let has_credential = self.caller.basis.grants_now().is_some();
         let valid_until_ms = match (self.caller.principal.kind(), &self.connection.certificate) {
             _ if self.is_check_pending => check_ms,
-            // These expire with their leases.
-            (PrincipalKind::Token | PrincipalKind::Key, _) if has_credential => u64::MAX,
+            (PrincipalKind::Token | PrincipalKind::Key, _) if has_credential => {
+                self.caller.basis.expires_ms().unwrap_or(u64::MAX)
+            }
             (
                 PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn,
                 Some(certificate),
             ) => {
+                interest.leases.push(CERTIFICATES);
                 let not_after = certificate.not_after.duration_since(UNIX_EPOCH).ok()?;
                 view.calendar().state_now_ms(not_after.as_millis() as u64)
             }

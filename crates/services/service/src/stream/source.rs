@@ -1,7 +1,7 @@
 //! Reads and decrypts audit entries from this node's state.
 
 use super::{batch::Batch, numbering::EventNumbering};
-use crate::operations::OperationError;
+use crate::operations::{OperationError, StreamKind};
 use conclave_audit::CommitmentCache;
 use conclave_cluster::{
     node::Cluster,
@@ -75,12 +75,17 @@ impl EntrySource {
     }
 
     /// Reads the entries after a position, for a lagging stream.
-    pub(super) async fn catch_up(&self, after: u64, limit: usize) -> Result<Batch, OperationError> {
+    pub(super) async fn catch_up(
+        &self,
+        after: u64,
+        limit: usize,
+        kind: StreamKind,
+    ) -> Result<Batch, OperationError> {
         let permit = timeout_at(Instant::now() + TIMEOUT, self.readings.acquire())
             .await
             .map_err(|_| OperationError::Overloaded)?
             .map_err(|_| OperationError::Stopping)?;
-        let batch = self.read(&self.view(), after, limit).await;
+        let batch = self.read(&self.view(), after, limit, kind).await;
         drop(permit);
         batch
     }
@@ -91,9 +96,10 @@ impl EntrySource {
         view: &Arc<StateView>,
         after: u64,
         limit: usize,
+        kind: StreamKind,
     ) -> Result<Batch, OperationError> {
         let keyring = self.sealer.keyring()?;
-        let batch = self.decrypt_batch(view, &keyring, after, limit).await?;
+        let batch = self.decrypt_batch(view, &keyring, after, limit, kind).await?;
         if batch.key_term <= keyring.key_term() {
             return Ok(batch);
         }
@@ -101,7 +107,7 @@ impl EntrySource {
         let index = view.applied_index().unwrap_or(0);
         let deadline = Instant::now() + TIMEOUT;
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
-        self.decrypt_batch(view, &keyring, after, limit).await
+        self.decrypt_batch(view, &keyring, after, limit, kind).await
     }
 
     async fn decrypt_batch(
@@ -110,9 +116,10 @@ impl EntrySource {
         keyring: &Arc<Keyring>,
         after: u64,
         limit: usize,
+        kind: StreamKind,
     ) -> Result<Batch, OperationError> {
         let (view, keyring, commitments) = (view.clone(), keyring.clone(), self.commitments.clone());
-        let read = move || Batch::read(&view, (&keyring, &commitments), after, limit);
+        let read = move || Batch::read(&view, (&keyring, &commitments), after, limit, kind);
         let read = tokio::task::spawn_blocking(in_current_span(read)).await;
         let read = read.map_err(|_| OperationError::Damaged("the query was interrupted".to_owned()))?;
         Ok(read?)
