@@ -15,9 +15,13 @@ use conclave_cli_io::{
     replacement::Replacement,
 };
 use conclave_files::{pem, text};
+use conclave_key_algorithms::{KeyError, KeyMaterial, KeySpec, KeyType, SlowPool};
 use conclave_proto::tasks::SecretText;
 use conclave_vault_client::{Phrase, Reason};
-use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
+use conclave_x509::{
+    AltNames, Extensions, PrivateKeyFormat, SignatureAlgorithm, Subject, SubjectKey, create_request,
+    private_key_pem,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
@@ -92,12 +96,18 @@ struct OrderArgs {
     mount: MountArgs,
 }
 
-/// A type of key that the CLI can generate.
+/// A value of `--key-type`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum LocalKeyType {
     EcdsaP256,
     EcdsaP384,
     Ed25519,
+    #[value(name = "rsa-2048")]
+    Rsa2048,
+    #[value(name = "rsa-3072")]
+    Rsa3072,
+    #[value(name = "rsa-4096")]
+    Rsa4096,
 }
 
 #[derive(Deserialize)]
@@ -110,7 +120,9 @@ pub(crate) struct IssueResponse {
 /// The names of a request, by their form.
 pub(crate) struct Names<'a> {
     pub(crate) common_name: Option<&'a str>,
-    alternatives: Vec<(&'a str, SanType)>,
+    /// Each name with the request's field for it.
+    alternatives: Vec<(&'a str, &'static str)>,
+    alt_names: AltNames,
 }
 
 impl Issue {
@@ -164,7 +176,9 @@ impl Issue {
         role: &str,
         names: &Names<'_>,
     ) -> Result<(IssueResponse, Zeroizing<String>), CliError> {
-        let (key, fields) = names.with_new_key(self.key_type)?;
+        let (key, fields) = names
+            .with_new_key(self.key_type.map(LocalKeyType::key_type))
+            .await?;
         let refusal = match self.order.send(mount, role, "sign", fields, true).await {
             Ok(response) => return Ok((response, key)),
             Err(error) if self.key_type.is_none() && needs_remote_key(&error) => error,
@@ -241,6 +255,19 @@ impl OrderArgs {
     }
 }
 
+impl LocalKeyType {
+    pub(crate) fn key_type(self) -> KeyType {
+        match self {
+            Self::EcdsaP256 => KeyType::EcdsaP256,
+            Self::EcdsaP384 => KeyType::EcdsaP384,
+            Self::Ed25519 => KeyType::Ed25519,
+            Self::Rsa2048 => KeyType::Rsa2048,
+            Self::Rsa3072 => KeyType::Rsa3072,
+            Self::Rsa4096 => KeyType::Rsa4096,
+        }
+    }
+}
+
 impl IssueResponse {
     /// The certificate, and what a server presents: it and its chain without roots.
     pub(crate) fn chain(&self) -> Result<(Certificate, String), CliError> {
@@ -258,85 +285,90 @@ impl IssueResponse {
 
 impl<'a> Names<'a> {
     pub(crate) fn parse(names: &'a [String]) -> Result<Self, CliError> {
-        let mut alternatives = Vec::new();
+        let (mut alternatives, mut alt_names) = (Vec::new(), AltNames::default());
         for name in names {
             // The request's fields are lists with commas.
             let is_plain = |character: char| character.is_ascii_graphic() && character != ',';
-            let text = name.as_str().try_into().ok();
-            let Some(text) = text.filter(|_| !name.is_empty() && name.chars().all(is_plain)) else {
+            if name.is_empty() || !name.chars().all(is_plain) {
                 return Err(CliError::Usage(format!(
                     "{name:?} is not one name in ASCII; give each name as an argument, and an international domain as xn--"
                 )));
+            }
+            let field = match name.parse::<IpAddr>() {
+                Ok(address) => {
+                    alt_names.ip_addresses.push(address);
+                    "ip_sans"
+                }
+                Err(_) if name.contains(':') => {
+                    alt_names.uris.push(name.clone());
+                    "uri_sans"
+                }
+                Err(_) if name.contains('@') => {
+                    alt_names.email_addresses.push(name.clone());
+                    "alt_names"
+                }
+                Err(_) => {
+                    alt_names.dns_names.push(name.clone());
+                    "alt_names"
+                }
             };
-            let alternative = match name.parse::<IpAddr>() {
-                Ok(address) => SanType::IpAddress(address),
-                Err(_) if name.contains(':') => SanType::URI(text),
-                Err(_) if name.contains('@') => SanType::Rfc822Name(text),
-                Err(_) => SanType::DnsName(text),
-            };
-            alternatives.push((name.as_str(), alternative));
+            alternatives.push((name.as_str(), field));
         }
-        let first = alternatives.first().filter(|(name, alternative)| {
-            name.len() <= COMMON_NAME_BYTES_MAX && field_of(alternative) == "alt_names"
-        });
+        let first = alternatives.first().copied();
+        let first =
+            first.filter(|&(name, field)| name.len() <= COMMON_NAME_BYTES_MAX && field == "alt_names");
         Ok(Self {
-            common_name: first.map(|(name, _)| *name),
+            common_name: first.map(|(name, _)| name),
             alternatives,
+            alt_names,
         })
     }
 
-    /// A new private key in PEM, and the fields with its CSR.
-    pub(crate) fn with_new_key(
+    /// A new private key in PEM, and the fields with its CSR. An RSA key takes seconds on another thread, which stops if
+    /// the future is dropped.
+    pub(crate) async fn with_new_key(
         &self,
-        key_type: Option<LocalKeyType>,
+        key_type: Option<KeyType>,
     ) -> Result<(Zeroizing<String>, Value), CliError> {
-        let (key, request) = generate(key_type.unwrap_or(LocalKeyType::EcdsaP256), self)
-            .map_err(|error| CliError::Other(format!("cannot create a key and its request: {error}")))?;
+        let spec = KeySpec::of(key_type.unwrap_or(KeyType::EcdsaP256));
+        let key = SlowPool::shared().generate(spec).await;
+        key.and_then(|key| self.with_key(&key))
+            .map_err(|error| CliError::Other(format!("cannot create a key and its request: {error}")))
+    }
+
+    fn with_key(&self, key: &KeyMaterial) -> Result<(Zeroizing<String>, Value), KeyError> {
+        let subject = Subject {
+            common_name: self.common_name.unwrap_or_default().to_owned(),
+            ..Subject::default()
+        };
+        let extensions = Extensions {
+            alt_names: self.alt_names.clone(),
+            ..Extensions::default()
+        };
+        let algorithm = SignatureAlgorithm::select(&SubjectKey::of(key)?, 0, false)?;
+        let request = create_request(&subject.to_name(), &extensions, key, algorithm)?;
         let mut fields = self.fields();
-        fields["csr"] = request.into();
-        Ok((key, fields))
+        fields["csr"] = encode_pem("CERTIFICATE REQUEST", &request).into();
+        let mut key_pem = private_key_pem(key, PrivateKeyFormat::Pkcs8)?;
+        key_pem.push('\n');
+        Ok((key_pem, fields))
     }
 
     /// A policy may restrict fields, so none is sent without need.
     fn fields(&self) -> Value {
         let mut fields = json!({});
-        for (name, alternative) in &self.alternatives {
-            let field = match self.common_name == Some(*name) {
+        for &(name, field) in &self.alternatives {
+            let field = match self.common_name == Some(name) {
                 true => "common_name",
-                false => field_of(alternative),
+                false => field,
             };
             fields[field] = match fields[field].as_str().filter(|_| field != "common_name") {
                 Some(earlier) => format!("{earlier},{name}").into(),
-                None => (*name).into(),
+                None => name.into(),
             };
         }
         fields
     }
-}
-
-fn field_of(alternative: &SanType) -> &'static str {
-    match alternative {
-        SanType::IpAddress(_) => "ip_sans",
-        SanType::URI(_) => "uri_sans",
-        _ => "alt_names",
-    }
-}
-
-/// A new private key and its CSR, in PEM.
-fn generate(key_type: LocalKeyType, names: &Names<'_>) -> Result<(Zeroizing<String>, String), rcgen::Error> {
-    let key = KeyPair::generate_for(match key_type {
-        LocalKeyType::EcdsaP256 => &rcgen::PKCS_ECDSA_P256_SHA256,
-        LocalKeyType::EcdsaP384 => &rcgen::PKCS_ECDSA_P384_SHA384,
-        LocalKeyType::Ed25519 => &rcgen::PKCS_ED25519,
-    })?;
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
-    if let Some(name) = names.common_name {
-        params.distinguished_name.push(DnType::CommonName, name);
-    }
-    params.subject_alt_names = names.alternatives.iter().map(|(_, name)| name.clone()).collect();
-    let request = params.serialize_request(&key)?.pem()?;
-    Ok((key.serialize_pem().into(), request))
 }
 
 /// Whether `issue` may succeed where `sign` failed.

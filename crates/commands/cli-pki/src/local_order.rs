@@ -6,14 +6,18 @@ use crate::{
 };
 use conclave_cli_io::CliError;
 use conclave_client::KeyedAnswer;
-use conclave_vault_client::Phrase;
+use conclave_key_algorithms::KeyType;
+use conclave_vault_client::{Phrase, required_key};
+use conclave_x509::KeyKind;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
 /// What each certificate is requested with.
 pub struct LocalOrder {
     names: Vec<String>,
-    key_type: Option<LocalKeyType>,
+    /// The user's choice, or what the role last required.
+    key_type: Option<KeyType>,
+    is_key_type_fixed: bool,
     ttl_s: Option<u64>,
 }
 
@@ -48,18 +52,36 @@ impl LocalOrder {
         }
         Ok(Self {
             names,
-            key_type,
+            key_type: key_type.map(LocalKeyType::key_type),
+            is_key_type_fixed: key_type.is_some(),
             ttl_s,
         })
     }
 
     /// A new private key in PEM, and the fields of the request.
-    pub fn generate(&self) -> Result<(Zeroizing<String>, Value), CliError> {
-        let (key, mut fields) = Names::parse(&self.names)?.with_new_key(self.key_type)?;
+    pub async fn generate(&self) -> Result<(Zeroizing<String>, Value), CliError> {
+        let names = Names::parse(&self.names)?;
+        let (key, mut fields) = names.with_new_key(self.key_type).await?;
         if let Some(ttl_s) = self.ttl_s {
             fields["ttl"] = format!("{ttl_s}s").into();
         }
         Ok((key, fields))
+    }
+
+    /// Adopts the type of key that an error of `sign/ROLE` names, because a token that may sign often cannot read the role.
+    /// Returns whether it did.
+    pub fn adopt_required_key(&mut self, error: &CliError) -> bool {
+        let message = error.to_string();
+        let Some(requirement) = required_key(&message).filter(|_| !self.is_key_type_fixed) else {
+            return false;
+        };
+        let key_type = match requirement.parse::<u32>() {
+            // No size is valid for both.
+            Ok(bits) => KeyKind::Ec.key_type(bits).or(KeyKind::Rsa.key_type(bits)),
+            Err(_) => KeyKind::parse(requirement).and_then(|kind| kind.key_type(0)),
+        };
+        self.key_type = key_type.ok();
+        self.key_type.is_some()
     }
 }
 

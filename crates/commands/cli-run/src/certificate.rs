@@ -23,6 +23,8 @@ use zeroize::Zeroizing;
 pub(crate) const KEY_VARIABLE: &str = "TLS_KEY_FILE";
 /// The variables that hold the paths of the key, the certificate with its intermediates, and the CAs.
 pub(crate) const VARIABLES: [&str; 3] = [KEY_VARIABLE, "TLS_CERT_FILE", "TLS_CHAIN_FILE"];
+/// A role rejects a key for its type first, and then for its size.
+const KEY_REJECTIONS_MAX: usize = 2;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -61,7 +63,7 @@ pub(crate) struct CertificateArgs {
     /// The certificate's lifetime. Default: the role's
     #[arg(long = "certificate-ttl", value_name = "DURATION", requires = "certificate", value_parser = units::seconds(5..=3_650 * 86_400))]
     certificate_ttl_s: Option<u64>,
-    /// The type of the certificate's key. Default: ecdsa-p256
+    /// The type of the certificate's key. Default: ecdsa-p256, or what the role requires
     #[arg(long, value_name = "TYPE", requires = "certificate")]
     key_type: Option<LocalKeyType>,
 }
@@ -231,8 +233,16 @@ impl Certificate {
 
     async fn obtain(&mut self, session: &Session<'_>, format: Format) -> Result<(), CliError> {
         let path = format!("{}/sign/{}", self.role.mount, self.role.name);
-        let (key, fields) = self.order.generate()?;
-        let response = send(session, &self.namespace, &VaultRequest::write(&path, &fields)).await?;
+        let mut rejections = 0;
+        let (key, response) = loop {
+            let (key, fields) = self.order.generate().await?;
+            match send(session, &self.namespace, &VaultRequest::write(&path, &fields)).await {
+                Err(error) if rejections < KEY_REJECTIONS_MAX && self.order.adopt_required_key(&error) => {
+                    rejections += 1;
+                }
+                response => break (key, response?),
+            }
+        };
         let certificate = SignedCertificate::from_response(&response)?;
         // `not_before` is backdated, so it only limits the lifetime for a clock that is behind.
         let start_s = Timestamp::now().as_second().max(certificate.not_before_s);
@@ -296,7 +306,7 @@ async fn send(
         Reason::PermissionDenied if request.method == Method::POST => {
             format!("--certificate needs a token with `update` on {path}")
         }
-        Reason::KeyNotAllowed => format!("{path} does not accept the key of --key-type"),
+        Reason::KeyNotAllowed => format!("{path} does not accept the key (see --key-type)"),
         _ => path.clone(),
     };
     Err(with_context(&context, response.refusal()).into())

@@ -22,4 +22,4 @@ pub use request::{
     NAMESPACE_HEADER, PathError, TOKEN_HEADER, VaultRequest, WRAP_TTL_HEADER, encode_path, is_segment,
 };
 pub use response::{FormatError, Response};
-pub use wording::Phrase;
+pub use wording::{Phrase, required_key};

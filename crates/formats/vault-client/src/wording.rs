@@ -67,6 +67,14 @@ pub(crate) fn reason(status: StatusCode, message: &str) -> Reason {
     row.map_or(Reason::Other, |(_, _, reason)| *reason)
 }
 
+/// What a rejection for [`Reason::KeyNotAllowed`] requires: a type such as `rsa`, or, if the type was right, a size such as `4096`.
+pub fn required_key(message: &str) -> Option<&str> {
+    let (_, rest) = message
+        .split_once("role requires keys of type ")
+        .or_else(|| message.split_once("role requires a minimum of a "))?;
+    rest.split([' ', '-']).next()
+}
+
 /// A message that no header describes: a warning, another program's text, or an error of the native or setec API, of which the
 /// released `ClientError` keeps only the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

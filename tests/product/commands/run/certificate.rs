@@ -115,7 +115,11 @@ async fn the_program_gets_a_key_and_a_chain_with_the_requested_names() {
             5,
             "example.org",
         ),
-        ("--certificate pki/rsa --alt-name a.example.com", 5, "--key-type"),
+        (
+            "--certificate pki/rsa --alt-name a.example.com --key-type ed25519",
+            5,
+            "--key-type",
+        ),
         (
             "--certificate pki-root/a --alt-name a.example.com",
             4,
@@ -140,6 +144,49 @@ async fn the_program_gets_a_key_and_a_chain_with_the_requested_names() {
         "--watch",
     );
     assert_eq!(conclave(&cluster, "api list pki/certs"), issued);
+}
+
+#[tokio::test]
+async fn the_key_has_the_type_and_size_that_the_role_requires() {
+    let cluster = cluster_with_ca().await;
+    let script = format!(r#"set -e; {REPORT}; openssl x509 -in "$TLS_CERT_FILE" -noout -text"#);
+    for (settings, option, expected) in [
+        ("key_type=rsa key_bits=3072", "", "(3072 bit)"),
+        ("key_type=ec key_bits=521", "", "P-521"),
+        ("key_type=ed25519 key_bits=0", "", "ED25519"),
+        ("key_type=any key_bits=0", " --key-type rsa-2048", "(2048 bit)"),
+    ] {
+        conclave(&cluster, &format!("api patch pki/roles/default {settings}"));
+        let options = format!("{CERTIFICATE}{option}");
+        let output = printed(&mut run_as_application(&cluster, &options, &script).await);
+        assert!(
+            output.contains("set 0: serial=") && output.contains(expected),
+            "{settings}: {output}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_follows_a_change_of_the_required_key() {
+    let cluster = cluster_with_ca().await;
+    let supervisor = start_reporting(&cluster, CERTIFICATE).await;
+    let [serial, _, directory] = set(&supervisor, 0).await;
+    conclave(&cluster, "api patch pki/roles/default key_type=rsa key_bits=2048");
+    conclave(
+        &cluster,
+        &format!("pki revoke --serial {serial} --mount pki --yes"),
+    );
+    set(&supervisor, 1).await;
+    let mut openssl = Command::new("openssl");
+    openssl.args([
+        "pkey",
+        "-noout",
+        "-text_pub",
+        "-in",
+        &format!("{directory}/TLS_KEY_FILE"),
+    ]);
+    let description = printed(&mut openssl);
+    assert!(description.contains("(2048 bit)"), "{description}");
 }
 
 #[tokio::test]

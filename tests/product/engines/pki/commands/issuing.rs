@@ -44,8 +44,10 @@ async fn keys_stay_local_where_possible_and_no_file_is_lost() {
     fixture.fail("pki issue a.example.com --mount secret", 5, "type kv");
     assert_eq!(fixture.read_file("web.key"), key);
     assert_eq!(fixture.rows("pki inventory").len(), 1);
-    fixture.run(&format!("{issue} --replace --key-type ed25519"));
-    assert_pair("web");
+    for key_type in ["rsa-2048", "ed25519"] {
+        fixture.run(&format!("{issue} --replace --key-type {key_type}"));
+        assert_pair("web");
+    }
 
     // The key comes from a node if the role or the policy leaves no choice, unless the caller insists.
     let role = json!({"allow_any_name": true, "key_type": "ec", "key_bits": 384, "ttl": "1h"});
