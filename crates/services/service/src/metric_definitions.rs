@@ -230,7 +230,7 @@ fn describe_audit_log() {
     describe_gauge!(
         AUDIT_PRUNING_PAUSED,
         Unit::Count,
-        "1 if this node has no audit archive, and pruning waits for an archiver to succeed"
+        "1 if this node has no audit archive, and pruning waits for an archiver; that is normal if another node has an archive"
     );
     describe_gauge!(
         AUDIT_ARCHIVED_RECORDS,
