@@ -209,6 +209,15 @@ async fn an_application_gets_the_certificates_of_one_role(fixture: &Fixture) {
     assert!(!fixture.run("app show web").await.contains("incomplete"));
     fixture.run("app change web --mount pki --revoke issue/web").await;
     app.post("pki/issue/web", request).await.expect(403);
+
+    let output = fixture
+        .run("app create ghost --use pki/issue/nope --approle")
+        .await;
+    assert_contains(&output, "use pki/issue/nope: allowed, but not tried");
+    assert_contains(&output, "--certificate pki/nope ");
+    for command in ["app show ghost", "app list"] {
+        assert_contains(&fixture.run(command).await, "use pki/issue/nope");
+    }
 }
 
 #[tokio::test]

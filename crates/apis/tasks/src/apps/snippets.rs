@@ -107,7 +107,8 @@ impl<'a> SnippetContext<'a> {
             words.extend(["--credentials".to_owned(), value]);
         }
         if let Some(path) = self.run_certificate(app) {
-            words.extend(["--certificate", path.as_str(), "--common-name", "DNS_NAME"].map(str::to_owned));
+            let role = certificate_role(&path);
+            words.extend(["--certificate", role.as_str(), "--common-name", "DNS_NAME"].map(str::to_owned));
         }
         // A service outlasts its token, and the leases end with that.
         if is_service(app) && !words.is_empty() {
@@ -384,6 +385,16 @@ fn is_service(app: &App) -> bool {
         app.settings.login,
         AppLogin::Approle {} | AppLogin::Aws(_) | AppLogin::Kubernetes { .. }
     )
+}
+
+/// `MOUNT/ROLE` for `MOUNT/issue/ROLE`, unless `--certificate` would take the mount's last segment for a route.
+fn certificate_role(path: &str) -> String {
+    match path.rsplit_once("/issue/") {
+        Some((mount, role)) if !matches!(mount.rsplit_once('/'), Some((_, "roles" | "issue" | "sign"))) => {
+            format!("{mount}/{role}")
+        }
+        _ => path.to_owned(),
+    }
 }
 
 fn review_binding(namespace: &str, service_account: &str) -> Snippet {

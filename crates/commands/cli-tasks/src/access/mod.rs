@@ -9,12 +9,13 @@ pub(crate) use repair::Repair;
 use crate::removal::OnAbsent;
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use conclave_cli_connection::{
-    location::{kv_mounts, selects, shell_word},
+    location::{self, selects, shell_word},
     vault::VaultSession,
 };
 use conclave_cli_io::CliError;
 use conclave_client::store::Location;
 use conclave_proto::{
+    kinds::EngineKind,
     printed_name,
     tasks::{Access, AccessLevel, Grant},
 };
@@ -67,6 +68,8 @@ pub(crate) struct AccessChange {
 pub(crate) struct PrefixNames {
     namespace: String,
     default_mount: String,
+    /// The routes that give a role's credentials in the mounts that the caller sees, from the root namespace: `pki/issue`.
+    credential_routes: Vec<String>,
     /// The node runs 0.4, which has no grants, and ignores a read prefix inside a write prefix.
     pub(crate) is_old_node: bool,
 }
@@ -306,7 +309,8 @@ impl AccessChange {
     ) -> Result<Option<&'a Access>, CliError> {
         // The node stores `--use database/creds/ROLE` as a prefix.
         let used_path = text.strip_prefix("use ").map(as_directory);
-        let is_named = |entry: &&Access| names.describe(entry) == text || used_path == Some(full_path(entry));
+        let is_named =
+            |entry: &&Access| names.describe_as_stored(entry) == text || used_path == Some(full_path(entry));
         let entry = access.iter().find(is_named);
         if entry.is_some() || (without_level(text).is_some() && text.contains("//")) {
             return Ok(entry);
@@ -395,8 +399,18 @@ pub(crate) async fn is_old_node(session: &VaultSession) -> bool {
 impl PrefixNames {
     pub(crate) async fn of(session: &VaultSession) -> Self {
         let location = Location::new(session.namespace(), None);
-        let mounts = kv_mounts(session.client(), &location).await;
-        let mount = mounts.into_iter().find(|mount| selects(&location, mount));
+        let mounts = session.client().mounts(location.namespace.as_deref()).await;
+        let mounts = mounts.unwrap_or_default();
+        let mut credential_routes = Vec::new();
+        for mount in &mounts {
+            if let Some(kind) = EngineKind::parse(&mount.kind) {
+                let (path, routes) = (location::full_path(mount), kind.traits().credential_routes);
+                credential_routes.extend(routes.iter().map(|known| format!("{path}{}", known.route)));
+            }
+        }
+        let mount = mounts
+            .into_iter()
+            .find(|mount| mount.kv_version.is_some() && selects(&location, mount));
         Self {
             namespace: session
                 .namespace()
@@ -404,6 +418,7 @@ impl PrefixNames {
                 .trim_matches('/')
                 .to_owned(),
             default_mount: mount.map_or_else(|| "secret/".to_owned(), |mount| mount.path),
+            credential_routes,
             is_old_node: is_old_node(session).await,
         }
     }
@@ -412,8 +427,25 @@ impl PrefixNames {
         access.printed(&self.namespace, &self.default_mount)
     }
 
+    /// For example `use pki/issue/web`, if the entry is a role, which the node stores as a prefix.
+    pub(crate) fn describe_role(&self, access: &Access) -> Option<String> {
+        let prefix = access.prefix.strip_suffix('/')?;
+        let (route, _) = prefix.split_once('/')?;
+        let route = format!("{}{}{route}", as_directory(&self.namespace), access.mount);
+        let path = format!("{}{prefix}", access.mount);
+        self.credential_routes
+            .contains(&route)
+            .then(|| self.describe_grant(&Grant::Use { path }))
+    }
+
     /// For example `read payments/`.
     fn describe(&self, access: &Access) -> String {
+        self.describe_role(access)
+            .unwrap_or_else(|| self.describe_as_stored(access))
+    }
+
+    /// Unlike [`Self::describe`], it prints a role as a prefix.
+    fn describe_as_stored(&self, access: &Access) -> String {
         match access.prefix.ends_with('/') {
             true => format!("{} {}", access.level.as_str(), self.print(access)),
             false => self.describe_grant(&Grant::secret(access.clone())),

@@ -497,17 +497,21 @@ fn describe_check(check: &AppCheck, names: &PrefixNames) -> String {
         check.summary
     )];
     for prefix in &check.prefixes {
-        let result = match (prefix.readable, prefix.entries) {
-            (false, _) => "not readable",
-            (true, Some(0)) => "readable, but has no secrets yet",
-            (true, _) => "readable",
-        };
         let access = Access {
             mount: prefix.mount.clone(),
             prefix: prefix.prefix.clone(),
             level: AccessLevel::Read,
         };
-        lines.push(format!("  {}: {result}", names.print(&access)));
+        let role = names.describe_role(&access);
+        let result = match (role.is_some(), prefix.readable, prefix.entries) {
+            (true, false, _) => "not allowed",
+            (true, true, _) => "allowed, but not tried: the role may not exist or work",
+            (false, false, _) => "not readable",
+            (false, true, Some(0)) => "readable, but has no secrets yet",
+            (false, true, _) => "readable",
+        };
+        let name = role.unwrap_or_else(|| names.print(&access));
+        lines.push(format!("  {name}: {result}"));
     }
     lines.join("\n")
 }
