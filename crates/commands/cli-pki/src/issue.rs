@@ -1,7 +1,7 @@
 //! `conclave pki issue` and `sign`.
 
 use crate::{
-    Engine, Mount, MountArgs, ROLE,
+    Engine, LocalOrder, Mount, MountArgs, ROLE,
     certificate::{Certificate, encode_pem},
     files,
     setup::parse_ttl_s,
@@ -42,8 +42,8 @@ const REQUEST_FILE_BYTES_MAX: u64 = 1 << 20;
 /// Create a key and a certificate from a PKI mount
 ///
 /// It writes FILE.key, with mode 0600, and FILE.pem, which has the certificate and its intermediates. The key is generated on this
-/// host, for which a token needs `update` on sign/ROLE. If the role requires another type of key, or the token has only
-/// issue/ROLE, a node generates it and keeps no copy.
+/// host, for which a token needs `update` on sign/ROLE. If the token has only issue/ROLE, a node
+/// generates it and keeps no copy.
 #[derive(Args, Debug)]
 pub struct Issue {
     /// A DNS name, IP address, email address or URI. The first is also the common name, if it can be one
@@ -176,11 +176,10 @@ impl Issue {
         role: &str,
         names: &Names<'_>,
     ) -> Result<(IssueResponse, Zeroizing<String>), CliError> {
-        let (key, fields) = names
-            .with_new_key(self.key_type.map(LocalKeyType::key_type))
-            .await?;
-        let refusal = match self.order.send(mount, role, "sign", fields, true).await {
-            Ok(response) => return Ok((response, key)),
+        let mut local_order = LocalOrder::new(None, &self.names, self.key_type, None)?;
+        let sign = |fields: Value| self.order.send(mount, role, "sign", fields, true);
+        let refusal = match local_order.sign(sign).await {
+            Ok(signed) => return Ok(signed),
             Err(error) if self.key_type.is_none() && needs_remote_key(&error) => error,
             Err(error) => return Err(error),
         };

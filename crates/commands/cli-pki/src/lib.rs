@@ -8,7 +8,7 @@
 //! | `files` | starts output files without losing a key or an owner |
 //! | `setup` | `setup` and `renew-issuer` |
 //! | `issue` | `issue` and `sign` |
-//! | `local_order` | the same request for `conclave run --certificate` |
+//! | `local_order` | signing a key that is generated here, for `issue` and `conclave run --certificate` |
 //! | `inventory` | `inventory` and `show` |
 //! | `published` | `issuer`, `chain` and `crl`, which need no token |
 //! | `offline` | `request-issuer` and `install-issuer` |

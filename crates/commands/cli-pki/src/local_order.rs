@@ -1,4 +1,4 @@
-//! The request and response of `sign/ROLE` for a key that is generated here, as `conclave run --certificate` repeats them.
+//! The request and response of `sign/ROLE` for a key that is generated here, for `pki issue` and `run --certificate`.
 
 use crate::{
     certificate::Certificate,
@@ -11,6 +11,9 @@ use conclave_vault_client::{Phrase, required_key};
 use conclave_x509::KeyKind;
 use serde_json::Value;
 use zeroize::Zeroizing;
+
+/// A role rejects a key for its type first, and then for its size.
+const KEY_REJECTIONS_MAX: usize = 2;
 
 /// What each certificate is requested with.
 pub struct LocalOrder {
@@ -58,8 +61,25 @@ impl LocalOrder {
         })
     }
 
+    /// Generates a key that the role accepts. `send` posts the fields to `sign/ROLE`. Returns its response, and the key in PEM.
+    pub async fn sign<T, F: Future<Output = Result<T, CliError>>>(
+        &mut self,
+        send: impl Fn(Value) -> F,
+    ) -> Result<(T, Zeroizing<String>), CliError> {
+        let mut rejections = 0;
+        loop {
+            let (key, fields) = self.generate().await?;
+            match send(fields).await {
+                Err(error) if rejections < KEY_REJECTIONS_MAX && self.adopt_required_key(&error) => {
+                    rejections += 1;
+                }
+                response => return Ok((response?, key)),
+            }
+        }
+    }
+
     /// A new private key in PEM, and the fields of the request.
-    pub async fn generate(&self) -> Result<(Zeroizing<String>, Value), CliError> {
+    async fn generate(&self) -> Result<(Zeroizing<String>, Value), CliError> {
         let names = Names::parse(&self.names)?;
         let (key, mut fields) = names.with_new_key(self.key_type).await?;
         if let Some(ttl_s) = self.ttl_s {
@@ -70,7 +90,7 @@ impl LocalOrder {
 
     /// Adopts the type of key that an error of `sign/ROLE` names, because a token that may sign often cannot read the role.
     /// Returns whether it did.
-    pub fn adopt_required_key(&mut self, error: &CliError) -> bool {
+    fn adopt_required_key(&mut self, error: &CliError) -> bool {
         let message = error.to_string();
         let Some(requirement) = required_key(&message).filter(|_| !self.is_key_type_fixed) else {
             return false;

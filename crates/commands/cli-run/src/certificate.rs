@@ -17,14 +17,13 @@ use conclave_vault_client::{Reason, VaultRequest, is_segment};
 use jiff::Timestamp;
 use reqwest::Method;
 use serde::Deserialize;
+use serde_json::Value;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
 pub(crate) const KEY_VARIABLE: &str = "TLS_KEY_FILE";
 /// The variables that hold the paths of the key, the certificate with its intermediates, and the CAs.
 pub(crate) const VARIABLES: [&str; 3] = [KEY_VARIABLE, "TLS_CERT_FILE", "TLS_CHAIN_FILE"];
-/// A role rejects a key for its type first, and then for its size.
-const KEY_REJECTIONS_MAX: usize = 2;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -159,6 +158,7 @@ impl Certificate {
         namespace: Option<&str>,
         format: Format,
     ) -> Result<(), CliError> {
+        session.require_token("--certificate needs a token, because PKI roles accept no other credential")?;
         namespace.unwrap_or_default().clone_into(&mut self.namespace);
         self.obtain(session, format).await
     }
@@ -233,16 +233,12 @@ impl Certificate {
 
     async fn obtain(&mut self, session: &Session<'_>, format: Format) -> Result<(), CliError> {
         let path = format!("{}/sign/{}", self.role.mount, self.role.name);
-        let mut rejections = 0;
-        let (key, response) = loop {
-            let (key, fields) = self.order.generate().await?;
-            match send(session, &self.namespace, &VaultRequest::write(&path, &fields)).await {
-                Err(error) if rejections < KEY_REJECTIONS_MAX && self.order.adopt_required_key(&error) => {
-                    rejections += 1;
-                }
-                response => break (key, response?),
-            }
+        let namespace = self.namespace.as_str();
+        let sign = |fields: Value| {
+            let request = VaultRequest::write(&path, &fields);
+            async move { send(session, namespace, &request).await }
         };
+        let (response, key) = self.order.sign(sign).await?;
         let certificate = SignedCertificate::from_response(&response)?;
         // `not_before` is backdated, so it only limits the lifetime for a clock that is behind.
         let start_s = Timestamp::now().as_second().max(certificate.not_before_s);

@@ -149,18 +149,22 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Fails with `reason` and the ways to get a token, if the session has none.
+    pub(crate) fn require_token(&self, reason: &str) -> Result<(), CliError> {
+        match &self.credential {
+            Credential::Given(given) if given.resolved_connection.token.is_none() => Err(CliError::Usage(
+                format!("{reason}: run `conclave login`, set CONCLAVE_TOKEN, or add --method"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Prepares the session for leases, which only a token can hold.
     pub(crate) fn hold_leases(&mut self, is_watching: bool) -> Result<(), CliError> {
+        self.require_token("--credentials needs a token, because a lease belongs to one")?;
         let ttl = match &self.credential {
             Credential::Login(login) => login.token.ttl,
-            Credential::Given(given) if given.resolved_connection.token.is_some() => None,
-            Credential::Given(_) => {
-                return Err(CliError::Usage(
-                    "--credentials needs a token, because a lease belongs to one: run `conclave login`, set \
-                     CONCLAVE_TOKEN, or add --method"
-                        .to_owned(),
-                ));
-            }
+            Credential::Given(_) => None,
         };
         self.leases = Some(LeaseHolder {
             is_watching,

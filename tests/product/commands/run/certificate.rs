@@ -143,6 +143,11 @@ async fn the_program_gets_a_key_and_a_chain_with_the_requested_names() {
         2,
         "--watch",
     );
+    assert_fails(
+        &mut run_script(&cluster, &format!("{WATCH} {CERTIFICATE}"), "echo started"),
+        2,
+        "`conclave login`, set CONCLAVE_TOKEN, or add --method",
+    );
     assert_eq!(conclave(&cluster, "api list pki/certs"), issued);
 }
 

@@ -49,21 +49,31 @@ async fn keys_stay_local_where_possible_and_no_file_is_lost() {
         assert_pair("web");
     }
 
-    // The key comes from a node if the role or the policy leaves no choice, unless the caller insists.
+    // The key has the type that the role requires, unless the caller insists on another.
     let role = json!({"allow_any_name": true, "key_type": "ec", "key_bits": 384, "ttl": "1h"});
     call(&fixture.root, "roles/large", role).await;
     fixture.fail("pki issue a.test --role large --key-type ecdsa-p256", 5, "384");
-    assert_contains(
-        &fixture.run("pki issue a.test --role large"),
-        "A node generated the key",
-    );
-    assert_pair("a.test");
+    for (key_type, bits) in [("ec", 384), ("rsa", 2048), ("ed25519", 0)] {
+        patch(
+            &fixture.root,
+            "roles/large",
+            json!({"key_type": key_type, "key_bits": bits}),
+        )
+        .await;
+        let printed = fixture.run("pki issue a.test --role large --replace");
+        assert!(!printed.contains("A node generated the key"), "{printed}");
+        assert_pair("a.test");
+    }
+    // The key comes from a node if the policy leaves no choice.
     let issuer = token_with(
         &fixture.root,
         r#"path "pki/issue/default" { capabilities = ["update"] }"#,
     )
     .await;
-    fixture.issue(Some(&issuer), "c.example.com");
+    assert_contains(
+        &fixture.run_as(Some(&issuer), "pki issue c.example.com", 0),
+        "A node generated the key",
+    );
     assert_pair("c.example.com");
 
     // A request as Windows writes it, in one file with its key.
