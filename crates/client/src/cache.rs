@@ -81,7 +81,7 @@ pub struct CacheStatus {
     pub confirmed_at: SystemTime,
     /// Whether the values are from the fallback file, and no read has succeeded since.
     pub is_from_fallback: bool,
-    /// Why the last poll failed.
+    /// Why the last poll failed, or before the first one, why the cache started from the fallback file.
     pub error: Option<ClientError>,
     /// Why the fallback file was not written, that it was deleted, or that it replaced another one. Log it: the next start may depend on the file.
     pub fallback_warning: Option<String>,
@@ -134,16 +134,17 @@ impl SecretCache {
             }
             None => None,
         };
-        let (snapshot, is_from_fallback) = match first_read(&store, &options.names, file.as_mut()).await? {
-            Start::Fresh(secrets) => (Snapshot::new(secrets), false),
-            Start::Stored(snapshot, _) => (snapshot, true),
+        let (snapshot, error) = match first_read(&store, &options.names, file.as_mut()).await? {
+            Start::Fresh(secrets) => (Snapshot::new(secrets), None),
+            Start::Stored(snapshot, reason) => (snapshot, Some(ClientError::Unavailable(reason.to_owned()))),
         };
+        let is_from_fallback = error.is_some();
         let poller = Arc::new(Poller {
             store,
             status: watch::Sender::new(CacheStatus {
                 confirmed_at: SystemTime::now() - snapshot.age(),
                 is_from_fallback,
-                error: None,
+                error,
                 fallback_warning: None,
             }),
             values: watch::Sender::new(by_name(snapshot.secrets)),

@@ -89,6 +89,7 @@ async fn a_cache_starts_offline_until_a_denial() {
         .await
         .expect("a cache");
     assert!(cache.status().is_from_fallback);
+    assert!(matches!(cache.status().error, Some(ClientError::Unavailable(_))));
     assert_eq!(value(&cache), "two");
 
     // The first contact is audited, although nothing has changed.
@@ -130,6 +131,9 @@ async fn unusable_options_are_rejected() {
         cluster.path().join("missing"),
         HOUR,
     ));
+    let result = SecretCache::start(&store, keyless.clone()).await;
+    let error = result.err().expect("an error");
+    assert!(error.to_string().contains("the fallback key"), "{error}");
     for options in [
         CacheOptions::new([""; 0]),
         busy,

@@ -11,7 +11,9 @@ const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Reads the file's only key. Comments, quotation marks and other text around it are ignored.
 pub(super) fn read(path: &Path) -> Result<DataKey, SettingsError> {
-    let text = Zeroizing::new(text::read(path, KEY_FILE_BYTES_MAX)?);
+    let text = text::read(path, KEY_FILE_BYTES_MAX)
+        .map(Zeroizing::new)
+        .map_err(|error| SettingsError(format!("cannot read the fallback key {error}")))?;
     let is_key = |word: &&str| {
         word.get(..KEY_START.len())
             .is_some_and(|start| start.eq_ignore_ascii_case(KEY_START))
