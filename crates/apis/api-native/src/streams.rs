@@ -11,9 +11,10 @@ use conclave_proto::{
 };
 use conclave_server::RequestContext;
 use conclave_service::{
-    operations::StreamKind,
+    operations::{OperationError, StreamKind},
     stream::{Filter, StreamLimitError, StreamSession, StreamStart, retry_message},
 };
+use conclave_types::name::StorePath;
 use hyper::{
     HeaderMap, StatusCode, Uri,
     header::{ACCEPT, HeaderName, HeaderValue},
@@ -119,11 +120,15 @@ async fn open_stream(
     app.operations.open_stream(caller, kind, app.deadline()).await?;
     let position = app.streams.position(start)?;
     // Resolve after taking the position, so that every later change of the mounts is in the stream.
-    let selector = app
-        .audit_search
-        .stream_selector(caller, selection, app.deadline())
-        .await;
-    filter.selector = selector.inspect_err(|_| app.operations.record_stream_end(caller, kind))?;
+    let selector = async {
+        let stores = token_stores(&call, kind, &selection).await?;
+        app.audit_search
+            .stream_selector_with_stores(caller, &stores, selection, app.deadline())
+            .await
+    };
+    filter.selector = selector
+        .await
+        .inspect_err(|_| app.operations.record_stream_end(caller, kind))?;
     let connection = call.request_context.connection.clone();
     let session = StreamSession::new(&app.streams, connection, caller.clone(), filter, position, open)?;
     // Only `fetch` sends this header. Python's clients need no position event, and would pass it to code that expects none.
@@ -132,6 +137,28 @@ async fn open_stream(
     let source = HeaderValue::from_str(session.source()).expect("a source is ASCII");
     let response = ApiResponse::events(session.with_mounts(app.mounts.clone()).parts());
     Ok(response.with_header(HeaderName::from_static(SOURCE_HEADER), source))
+}
+
+/// The stores of the KV mounts in which the request's token has a capability. Empty unless a change stream selects a
+/// mount or namespace.
+async fn token_stores(
+    call: &Call,
+    kind: StreamKind,
+    selection: &AuditSelection,
+) -> Result<Vec<StorePath>, OperationError> {
+    let is_needed =
+        kind == StreamKind::Changes && (selection.mount.is_some() || selection.namespace.is_some());
+    let Some(token) = call.credential.token().filter(|_| is_needed) else {
+        return Ok(Vec::new());
+    };
+    let directory = call.app.audit_search.mounts(call.app.deadline()).await?;
+    let mut mounts: Vec<_> = directory
+        .iter()
+        .filter(|mount| mount.has_secrets)
+        .filter_map(|mount| mount.live.clone())
+        .collect();
+    token.retain_usable(&mut mounts).await?;
+    Ok(mounts.iter().map(|mount| mount.store()).collect())
 }
 
 /// Whether the stream that a client resumes has ended permanently. An `EventSource` reconnects until it gets

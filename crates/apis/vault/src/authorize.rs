@@ -565,7 +565,7 @@ impl PolicyAuthorizer {
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
         let (app, target) = (&self.app, &self.question.target);
-        let current_token = match &self.presented_token {
+        let mut current_token = match &self.presented_token {
             Some(PresentedToken {
                 token,
                 namespace,
@@ -590,7 +590,21 @@ impl PolicyAuthorizer {
                 None
             }
         };
-        let path_preconditions = target.resolve_again(app, granularity, deadline).await?;
+        let mut path_preconditions = target.resolve_again(app, granularity, deadline).await?;
+        // A token's lease can outlive its namespace. The path covers only the namespaces that it passes through.
+        if let Some(PresentedToken { namespace, .. }) = &self.presented_token
+            && namespace.home != target.namespace.home
+            && target.above.iter().all(|above| above.home != namespace.home)
+        {
+            let resolution = app
+                .mounts
+                .find_local(namespace.path.as_str(), "", granularity, deadline)
+                .await?;
+            match resolution.filter(|resolution| resolution.namespace.home == namespace.home) {
+                Some(resolution) => path_preconditions.extend(resolution.by),
+                None => current_token = None,
+            }
+        }
         let mut decision = self.decide(path_preconditions, granularity, deadline).await?;
         match current_token {
             Some(token) => decision.token = Some(token),

@@ -37,6 +37,19 @@ impl AuditSearch {
     pub async fn stream_selector(
         self: &Arc<Self>,
         caller: &Caller,
+        selection: AuditSelection,
+        deadline: Instant,
+    ) -> Result<Option<Arc<dyn EntrySelector>>, OperationError> {
+        self.stream_selector_with_stores(caller, &[], selection, deadline)
+            .await
+    }
+
+    /// Like [`Self::stream_selector`], for a caller who also has a permission in `token_stores`. A token's grants name no
+    /// stores.
+    pub async fn stream_selector_with_stores(
+        self: &Arc<Self>,
+        caller: &Caller,
+        token_stores: &[StorePath],
         mut selection: AuditSelection,
         deadline: Instant,
     ) -> Result<Option<Arc<dyn EntrySelector>>, OperationError> {
@@ -48,7 +61,8 @@ impl AuditSearch {
         // Without `audit`, a mount in which the caller has no permission looks like one that does not exist.
         let location = selection.mount.as_deref().or(selection.namespace.as_deref());
         if let Some(text) = location.filter(|_| !caller.grants.allows_cluster(Right::Audit)) {
-            let is_visible = |store: &StorePath| caller.grants.reach_into(store);
+            let is_visible =
+                |store: &StorePath| caller.grants.reach_into(store) || token_stores.contains(store);
             selector = match selector {
                 Ok(selector) if selector.stores().into_iter().flatten().any(is_visible) => Ok(selector),
                 Ok(_) | Err(OperationError::Invalid(_)) => Err(unknown_mount(text)),

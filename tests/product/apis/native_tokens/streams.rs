@@ -112,6 +112,93 @@ async fn a_change_stream_shows_the_secrets_that_the_policies_show_now() {
 }
 
 #[tokio::test]
+async fn a_move_has_one_event_with_a_name_that_the_stream_may_show() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    let mount = json!({"type": "kv", "options": {"version": "2"}});
+    root.post("sys/mounts/kv", mount).await.expect(204);
+    let administrator = Bearer::new(&cluster, root.token());
+    let policy = r#"path "+/metadata/app/*" { capabilities = ["read", "list"] }"#;
+    let watcher = Bearer::with_policy(&cluster, "watcher", policy).await;
+    for mount in ["secret", "kv"] {
+        let put = async |name: &str| {
+            let path = format!("{mount}/data/{name}");
+            root.post(&path, json!({"data": {"a": "b"}})).await.expect(200);
+        };
+        put("out/x").await;
+        let mut streams = Vec::new();
+        for (bearer, filter, shown, hidden) in [
+            (&administrator, "&secret=app/*", "app/db", "out/x"),
+            (&watcher, "", "app/db", "out/x"),
+            (&administrator, "", "out/x", "app/db"),
+        ] {
+            let route = format!("events/stream?mount={mount}{filter}");
+            streams.push((Stream::open(bearer, &route).await, shown, hidden));
+        }
+        let request = json!({"location": {"mount": mount}, "secret": "out/x", "to": "app/db"});
+        administrator.call("store/move", &request).await.expect(200);
+        for (stream, shown, _) in &mut streams {
+            stream.read_until(shown).await;
+        }
+        put("app/last").await;
+        for (stream, _, hidden) in &mut streams {
+            stream.read_until("app/last").await;
+            let received = &stream.received;
+            assert_eq!(received.matches("secret.moved").count(), 1, "{received}");
+            assert!(!received.contains(*hidden), "{received}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_token_selects_only_the_mounts_in_which_it_has_a_capability() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/mounts/hidden", json!({"type": "kv"}))
+        .await
+        .expect(204);
+    let policy = r#"path "secret/*" { capabilities = ["read", "list"] }"#;
+    let bearer = Bearer::with_policy(&cluster, "watcher", policy).await;
+    for filter in ["mount=secret", "namespace=root"] {
+        let mut stream = Stream::open(&bearer, &format!("events/stream?{filter}")).await;
+        root.put("app/db", json!({"a": "b"})).await;
+        stream.read_until("app/db").await;
+    }
+    for mount in ["hidden", "absent"] {
+        let route = format!("events/stream?mount={mount}");
+        let error = bearer.call(&route, &Value::Null).await.expect(400).text();
+        assert!(error.contains("no current or deleted mount matches"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_change_stream_closes_when_the_namespace_of_its_token_is_deleted() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    root.post("eu/sys/mounts/kv", json!({"type": "kv"}))
+        .await
+        .expect(204);
+    let policy = json!({"policy": r#"path "kv/*" { capabilities = ["read", "list"] }"#});
+    root.post("eu/sys/policies/acl/watcher", policy).await.expect(204);
+    let request = json!({"policies": ["watcher"]});
+    let response = root
+        .post("eu/auth/token/create", request)
+        .await
+        .expect(200)
+        .json();
+    let bearer = Bearer::new(
+        &cluster,
+        response["auth"]["client_token"].as_str().expect("a token"),
+    );
+    let mut stream = Stream::open(&bearer, "events/stream?namespace=eu").await;
+    root.post("eu/kv/app/db", json!({"a": "b"})).await.expect(204);
+    stream.read_until("app/db").await;
+    root.delete("sys/namespaces/eu").await.expect(200);
+    stream.read_until("denied").await;
+}
+
+#[tokio::test]
 async fn requests_do_not_wake_the_change_streams_of_other_secrets() {
     const STREAMS: u32 = 20;
     // More than the batches that the feed retains.

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use conclave_audit::{AuditEntry, CommitmentCache, log_name};
 use conclave_cluster::{
     audit::{LostRange, lost_ranges},
-    model::Ciphertext,
+    model::{Action, Ciphertext, OutcomeKind},
     state::{AuditFilter, StateView},
 };
 use conclave_seal::Keyring;
 use conclave_types::name::FullName;
-use std::{io, ops::Range};
+use std::{io, iter, ops::Range};
 
 /// Consecutive audit entries.
 pub(super) struct Batch {
@@ -44,6 +44,15 @@ pub(super) struct BatchEntry {
     pub(super) audit_event: Range<usize>,
     /// The range of its event in the batch's change events, if it changed a secret.
     pub(super) change_event: Option<Range<usize>>,
+    /// For a move, the same entry under the secret's new name. It has only a change event.
+    pub(super) destination: Option<Box<BatchEntry>>,
+}
+
+impl BatchEntry {
+    /// The entry under each name that change streams know it by, the old name of a move first.
+    pub(super) fn under_each_name(&self) -> impl Iterator<Item = &Self> {
+        iter::once(self).chain(self.destination.as_deref())
+    }
 }
 
 impl Batch {
@@ -123,11 +132,24 @@ impl Batch {
                 StreamKind::Audit => event::render_audit_event(position, &entry),
                 StreamKind::Changes => String::new(),
             };
-            let change_event = event::render_change_event(position, &entry);
+            let mut append_change_event = |entry: &AuditEntry| {
+                event::render_change_event(position, entry).map(|event| append(&mut change_events, &event))
+            };
+            let change_event = append_change_event(&entry);
+            let destination = under_new_name(&entry).map(|entry| {
+                Box::new(BatchEntry {
+                    name: name(&entry),
+                    audit_event: 0..0,
+                    change_event: append_change_event(&entry),
+                    destination: None,
+                    entry,
+                })
+            });
             records.push(BatchEntry {
                 name: name(&entry),
                 audit_event: append(&mut audit_events, &audit_event),
-                change_event: change_event.map(|event| append(&mut change_events, &event)),
+                change_event,
+                destination,
                 entry,
             });
         }
@@ -149,6 +171,28 @@ fn append(events: &mut String, event: &str) -> Range<usize> {
     let start = events.len();
     events.push_str(event);
     start..events.len()
+}
+
+/// A copy of a move's entry that names the destination. The entry has that only in its detail, as `to NAME` or
+/// `to STORE: NAME`. A secret never moves to another store.
+fn under_new_name(entry: &AuditEntry) -> Option<AuditEntry> {
+    if entry.action != Action::Move || entry.outcome != OutcomeKind::Done {
+        return None;
+    }
+    let mut entry = entry.clone();
+    let details = entry.plain.as_mut().ok()?.as_mut()?;
+    let prefix = match details.store_path()?.store_field() {
+        Some(store) => format!("to {store}: "),
+        None => "to ".to_owned(),
+    };
+    details.name = Some(
+        details
+            .detail
+            .as_deref()?
+            .strip_prefix(prefix.as_str())?
+            .to_owned(),
+    );
+    Some(entry)
 }
 
 fn name(entry: &AuditEntry) -> Option<FullName> {

@@ -107,18 +107,16 @@ impl Filter {
             .is_some_and(|until_ms| record.entry.time_ms >= until_ms)
     }
 
-    /// The range of an entry's event in its batch, if it matches and the caller may see it.
+    /// The range of an entry's event in its batch, if it matches and the caller may see it. A move has one event too,
+    /// because clients drop a second one with the same ID: that of the first name that passes both checks.
     pub(super) fn event(&self, record: &BatchEntry, grants: &Grants) -> Option<Range<usize>> {
-        if !self.matches(record) {
-            return None;
-        }
         match self.streamed {
-            StreamKind::Audit => Some(record.audit_event.clone()),
-            StreamKind::Changes => {
+            StreamKind::Audit => self.matches(record).then(|| record.audit_event.clone()),
+            StreamKind::Changes => record.under_each_name().find_map(|record| {
                 let name = record.name.as_ref()?;
                 let event = record.change_event.clone()?;
-                grants.allows(Right::Info, name).then_some(event)
-            }
+                (self.matches(record) && grants.allows(Right::Info, name)).then_some(event)
+            }),
         }
     }
 

@@ -63,7 +63,7 @@ impl Interest {
     pub(super) fn is_in(&self, batch: &Batch, filter: &Filter) -> bool {
         batch.follows_reload
             || batch.last_time_ms() >= self.due_ms
-            || batch.records.iter().any(|record| match topic(record) {
+            || batch.under_each_name().any(|record| match topic(record) {
                 Some(Topic::Change(_)) => filter.matches(record),
                 Some(Topic::Lease(lease)) => self.leases.contains(&lease),
                 Some(Topic::Access) => true,
@@ -80,7 +80,11 @@ impl Batch {
 
     pub(super) fn topics(&self) -> impl Iterator<Item = Topic<'_>> {
         let reload = self.follows_reload.then_some(Topic::Access);
-        reload.into_iter().chain(self.records.iter().filter_map(topic))
+        reload.into_iter().chain(self.under_each_name().filter_map(topic))
+    }
+
+    fn under_each_name(&self) -> impl Iterator<Item = &BatchEntry> {
+        self.records.iter().flat_map(BatchEntry::under_each_name)
     }
 }
 
@@ -172,6 +176,7 @@ mod tests {
                 name: None,
                 audit_event: 0..0,
                 change_event: None,
+                destination: None,
             };
             assert!(matches!(topic(&record), Some(Topic::Lease(id)) if id == expected));
         }
