@@ -606,6 +606,7 @@ async fn a_pause_is_unknown_unless_every_member_reports_it() {
             text.contains("pruning is unknown") && !text.contains("pruning is paused"),
             "{text}"
         );
+        assert!(name == "doctor" || text.contains("list every member"), "{text}");
     }
 }
 

@@ -396,11 +396,12 @@ pub(super) fn node_warnings(response: &Result<NodeStatus, ClientError>) -> Vec<S
         .audit_full_in_ms
         .filter(|ms| (1..AUDIT_WARNING_MS).contains(ms))
     {
-        notes.push(format!(
-            "secret reads are rejected in {:.1} days, when the audit log reaches {}",
-            full_in_ms as f64 / DAY_MS as f64,
-            audit_usage(status)
-        ));
+        let (days, usage) = (full_in_ms as f64 / DAY_MS as f64, audit_usage(status));
+        notes.push(if status.audit_bytes >= status.audit_limit_bytes {
+            format!("the audit log has reached {usage}; secret reads continue only while archived entries can be pruned")
+        } else {
+            format!("secret reads are rejected in {days:.1} days, when the audit log reaches {usage}")
+        });
     }
     if status.out_of_space {
         notes.push(format!("no space: {} bytes are free", status.free_bytes));
@@ -475,6 +476,14 @@ pub(super) mod tests {
         assert_eq!(audit_outage(&[Ok(node(3, 0)), Ok(node(4, 1))]), None);
         let warnings = [0, 1].map(|full_in_ms| node_warnings(&Ok(node(3, full_in_ms))).len());
         assert_eq!(warnings, [0, 1]);
+    }
+
+    #[test]
+    fn an_audit_log_over_its_limit_gets_no_forecast() {
+        let mut node = status("a");
+        (node.audit_bytes, node.audit_full_in_ms) = (2, Some(1));
+        let warnings = node_warnings(&Ok(node));
+        assert!(warnings[0].contains("has reached its limit"), "{warnings:?}");
     }
 
     #[test]

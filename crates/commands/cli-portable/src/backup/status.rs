@@ -122,7 +122,12 @@ impl BackupStatuses {
                         "pruning is paused until `conclave audit archive` succeeds, so secret reads fail when the audit log is full",
                     ));
                 }
-                format!("{} did not report", names.join(", "))
+                let advice = if responses.len() < list.members.len() {
+                    "; list every member in the addresses"
+                } else {
+                    ""
+                };
+                format!("{} did not report{advice}", names.join(", "))
             }
             Err(error) => format!("the members could not be listed: {error}"),
         };
