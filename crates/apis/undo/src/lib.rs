@@ -41,6 +41,7 @@ pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoRep
             .boxed()
             .await?;
         drop(timelines);
+        let writes = configuration::order_writes(&api, &objects).boxed().await?;
         report.plan = digest(&objects, &secrets);
         report
             .steps
@@ -48,6 +49,11 @@ pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoRep
         report
             .steps
             .extend(secrets.iter().map(secrets::SecretStep::describe));
+        if request.skip_changed && report.steps.is_empty() && !report.conflicts.is_empty() {
+            let warning =
+                "Nothing was changed, because no step is left without the objects that changed since.";
+            report.warnings.push(warning.to_owned());
+        }
         if request.dry_run {
             if !objects.is_empty() {
                 report.access_changes = Some(configuration::access_changes(&api, &objects).await);
@@ -57,7 +63,7 @@ pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoRep
         check_approval(&request, &report)?;
 
         let (object_results, secret_results) = report.steps.split_at_mut(objects.len());
-        configuration::execute(&api, &objects, object_results)
+        configuration::execute(&api, &objects, writes, object_results)
             .boxed()
             .await;
         if object_results.iter().all(is_done) {

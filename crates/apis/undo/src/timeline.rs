@@ -48,6 +48,8 @@ pub(super) struct ChangeName {
     pub(super) id: String,
     /// Its title and author in parentheses, if it has any.
     details: String,
+    /// Whether it has the title of an undo. Any caller can choose that title.
+    pub(super) is_undo: bool,
 }
 
 /// The result of a query, oldest first.
@@ -166,7 +168,7 @@ impl<E> Timeline<E> {
         let Some(entry) = self.0.iter().rfind(|entry| !entry.is_selected) else {
             return obstacle(subject, "it is no longer as these changes left it");
         };
-        let (ChangeName { id, details }, time) = (&*entry.change, format_time_ms(entry.time_ms));
+        let (ChangeName { id, details, .. }, time) = (&*entry.change, format_time_ms(entry.time_ms));
         UndoObstacle {
             change: Some(id.clone()),
             ..obstacle(
@@ -177,12 +179,12 @@ impl<E> Timeline<E> {
     }
 }
 
-/// The newest event of an object at or after this time.
-pub(super) async fn latest_event(
+/// The events of an object at or after this time, oldest first.
+pub(super) async fn object_events(
     api: &Api,
     object: &str,
     since_ms: u64,
-) -> Result<Option<ConfigurationEvent>, TaskError> {
+) -> Result<Vec<ConfigurationEvent>, TaskError> {
     let query = HistoryQuery {
         since_ms: Some(since_ms),
         configuration: Some(ConfigurationFilter {
@@ -191,11 +193,28 @@ pub(super) async fn latest_event(
         }),
         ..HistoryQuery::default()
     };
-    Ok(Events::read(api, query, None)
-        .await?
-        .objects
-        .pop()
-        .map(|entry| entry.event))
+    let entries = Events::read(api, query, None).await?.objects;
+    Ok(entries.into_iter().map(|entry| entry.event).collect())
+}
+
+/// The same for the secrets that had this name.
+pub(super) async fn secret_events(
+    api: &Api,
+    location: &Location,
+    name: &str,
+    since_ms: u64,
+) -> Result<Vec<SecretEvent>, TaskError> {
+    let query = HistoryQuery {
+        since_ms: Some(since_ms),
+        secrets: Some(SecretFilter {
+            location: location.clone(),
+            name: Some(name.to_owned()),
+            prefix: String::new(),
+        }),
+        ..HistoryQuery::default()
+    };
+    let entries = Events::read(api, query, None).await?.secrets;
+    Ok(entries.into_iter().map(|entry| entry.event).collect())
 }
 
 impl Events {
@@ -214,9 +233,14 @@ impl Events {
             let page: HistoryPage = reply.parse()?;
             for change in page.changes {
                 let author = change.author.map(|author| format!("by {}", author.name));
+                let is_undo = change
+                    .title
+                    .as_ref()
+                    .is_some_and(|title| title.starts_with("undo "));
                 let details = Vec::from_iter(change.title.into_iter().chain(author)).join(" ");
                 let name = Arc::new(ChangeName {
                     id: change.id,
+                    is_undo,
                     details: if details.is_empty() {
                         details
                     } else {

@@ -1,11 +1,36 @@
 //! What an undo restores of configuration, and what it refuses.
 
-use super::{Cli, last_id, put, start, start_of_last_change, write_policy};
+use super::{Cli, last_change, last_id, put, start, start_of_last_change, write_policy};
 use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::json;
 
 fn undo_last(cli: &Cli<'_>) -> String {
     format!("undo {} --yes", last_id(cli))
+}
+
+/// Returns the group's ID.
+fn write_group(cli: &Cli<'_>, name: &str, fields: &str) -> String {
+    cli.succeed(&format!("api write identity/group/name/{name} {fields}"));
+    let id = cli.succeed(&format!("api read identity/group/name/{name} --field id"));
+    id.trim().to_owned()
+}
+
+/// Writes the policies `web`, `no-web`, `pay` and `no-pay`, and returns the field that makes a new person a group's member.
+fn prepare_restrictions(admin: &Cli<'_>) -> String {
+    for name in ["web", "pay"] {
+        write_policy(admin, name, name);
+        let denial = format!(r#"path "secret/data/{name}/key" {{ capabilities = ["deny"] }}"#);
+        admin.succeed_with(&format!("policy write no-{name} -"), denial);
+    }
+    let id = admin.succeed("api write identity/entity name=ada --field id");
+    format!("member_entity_ids={}", id.trim())
+}
+
+/// A field of each event of the last change, oldest first.
+fn of_last_events(cli: &Cli<'_>, field: &str) -> Vec<serde_json::Value> {
+    let change = last_change(cli);
+    let events = change["events"].as_array().expect("events");
+    events.iter().rev().map(|event| event[field].clone()).collect()
 }
 
 #[tokio::test]
@@ -189,11 +214,7 @@ async fn a_deleted_group_returns_to_its_parent() {
 async fn a_deleted_group_stays_deleted_if_a_parent_is_hidden() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
-    let create = |name: &str, fields: &str| {
-        admin.succeed(&format!("api write identity/group/name/{name} {fields}"));
-        let id = admin.succeed(&format!("api read identity/group/name/{name} --field id"));
-        id.trim().to_owned()
-    };
+    let create = |name: &str, fields: &str| write_group(&admin, name, fields);
     let child_id = create("web-child", "policies=web");
     let parent_id = create("parent", &format!("policies=no-key member_group_ids={child_id}"));
     create("web-alone", "policies=web");
@@ -209,6 +230,9 @@ async fn a_deleted_group_stays_deleted_if_a_parent_is_hidden() {
     admin.succeed("api delete identity/group/name/web-alone --yes");
     lead.expect(&undo_last(&admin), 0, &["Changed 1 object"]);
     lead.expect(&undo_child, 1, &[&format!("read and update on {parent_path}")]);
+    let auditor = admin.with_rules("auditor", &[own_groups, ("sys/conclave/audit", "read")]);
+    let denial = format!("nothing was changed, because your policies lack read on {parent_path}");
+    auditor.expect(&undo_child, 4, &[&denial]);
     admin.expect("api read identity/group/name/web-child", 3, &[]);
 
     owner.expect(&undo_child, 0, &["Changed 2 objects"]);
@@ -234,4 +258,93 @@ async fn the_write_that_restores_a_group_spares_a_namesake() {
         let group = root.get(BY_NAME).await.expect(200).json();
         assert_eq!(group["data"]["policies"], json!(["new"]), "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_group_that_is_deleted_again_never_leaves_its_parent_first() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let ada = prepare_restrictions(&admin);
+    let id = write_group(&admin, "kid", &format!("policies=web {ada}"));
+    write_group(&admin, "all", &format!("policies=no-web member_group_ids={id}"));
+    admin.succeed("api delete identity/group/name/kid --yes");
+    admin.succeed(&undo_last(&admin));
+    let printed = admin.expect(&undo_last(&admin), 0, &["would lose", "Changed 2 objects"]);
+    assert!(!printed.contains("would gain"), "{printed}");
+    let request_ids = of_last_events(&admin, "request_id");
+    assert_eq!(request_ids, vec![request_ids[0].clone(); 2]);
+}
+
+#[tokio::test]
+async fn no_step_lifts_a_restriction_early() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let (ada, nobody) = (prepare_restrictions(&admin), "member_entity_ids=");
+    let ada = ada.as_str();
+    let narrow = r#"path "secret/data/web/key" { capabilities = ["list"] }"#;
+    admin.succeed_with("policy write narrow -", narrow);
+    for (name, policies) in [
+        ("a", "no-web"),
+        ("b", "narrow"),
+        ("c", "web"),
+        ("d", "no-web"),
+        ("e", "pay"),
+        ("f", "web,no-pay"),
+        ("g", "pay,no-web"),
+    ] {
+        write_group(&admin, name, &format!("policies={policies}"));
+    }
+    let change = |writes: [(&str, &str); 2]| {
+        write_group(&admin, writes[0].0, writes[0].1);
+        let time = start_of_last_change(&admin);
+        write_group(&admin, writes[1].0, writes[1].1);
+        format!("undo --to {time} --kind group --yes")
+    };
+    let assert_order = |writes: [(&str, &str); 2], subjects: [&str; 2]| {
+        admin.succeed(&change(writes));
+        assert_eq!(of_last_events(&admin, "subject"), subjects);
+    };
+    assert_order([("a", ada), ("c", ada)], ["group c", "group a"]);
+    assert_order([("b", ada), ("c", ada)], ["group c", "group b"]);
+    assert_order([("c", ada), ("e", ada)], ["group c", "group e"]);
+
+    // Each of these denies something that the other allows.
+    let undo = change([("f", ada), ("g", ada)]);
+    let id = last_id(&admin);
+    admin.expect(&undo, 5, &["nothing was changed", "one by one"]);
+    assert_eq!(last_id(&admin), id);
+    for name in ["f", "g"] {
+        admin.succeed(&format!("{undo} --name {name}"));
+    }
+
+    // A token's own policies may allow what both deny.
+    write_group(&admin, "d", ada);
+    assert_order([("a", ada), ("d", nobody)], ["group d", "group a"]);
+}
+
+#[tokio::test]
+async fn only_a_group_that_an_undo_created_succeeds_a_deleted_one() {
+    const REJECTION: &str = "not everything can be undone: group kid: another group has its name now";
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let ada = prepare_restrictions(&admin);
+    let id = write_group(&admin, "kid", &format!("policies=web {ada}"));
+    write_group(&admin, "all", &format!("policies=no-web member_group_ids={id}"));
+    admin.succeed("api delete identity/group/name/kid --yes");
+    let undo = undo_last(&admin);
+    write_group(&admin, "kid", "policies=web");
+    admin.expect(&undo, 1, &[REJECTION, "that group was deleted"]);
+
+    // This leaves what an interrupted undo does.
+    admin.succeed("api delete identity/group/name/kid --yes");
+    admin.succeed(&undo_last(&admin));
+    let id = admin.succeed("api read identity/group/name/kid --field id");
+    write_group(
+        &admin,
+        "hr",
+        &format!("policies=pay member_group_ids={}", id.trim()),
+    );
+    admin.expect(&undo, 1, &[REJECTION]);
+    admin.succeed("api delete identity/group/name/hr --yes");
+    admin.expect(&undo, 0, &["group kid: add its members", "Changed 2 objects"]);
 }

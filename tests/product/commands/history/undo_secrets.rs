@@ -72,9 +72,35 @@ async fn a_later_change_stops_an_undo() {
         ["later", "old"]
     );
     admin.expect("get app/K1", 3, &[]);
+    admin.expect(
+        &format!("undo {id} --yes --skip-changed"),
+        0,
+        &["Nothing was changed"],
+    );
     admin.succeed(&format!("undo {later_id} --yes"));
     admin.succeed(&format!("undo {id} --yes --skip-changed"));
     assert_eq!(admin.succeed("get app/K0"), "old");
+}
+
+#[tokio::test]
+async fn a_soft_deletion_is_undone_after_the_write_that_followed_it() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    for (name, values) in [
+        ("app/active", &["one"][..]),
+        ("app/inactive", &["one", "two"][..]),
+    ] {
+        values.iter().for_each(|value| put(&admin, name, value));
+        admin.succeed(&format!("secret soft-delete {name} 1"));
+        let undo = format!("undo {} --yes", last_id(&admin));
+        put(&admin, name, "later");
+        let later_id = last_id(&admin);
+        admin.expect(&undo, 5, &[&later_id]);
+        admin.succeed(&format!("undo {later_id} --yes"));
+        admin.succeed(&undo);
+        assert_eq!(admin.succeed(&format!("get {name} --version 1")), "one");
+        assert_eq!(admin.succeed(&format!("get {name}")), values[values.len() - 1]);
+    }
 }
 
 #[tokio::test]

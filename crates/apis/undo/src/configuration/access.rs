@@ -1,6 +1,10 @@
 //! Finds out who gains and who loses what by the steps, before they are executed.
 
-use super::{Fields, ObjectStep, list_of, members, without};
+use super::{
+    Fields, ObjectStep,
+    graph::{Node, node_of},
+    list_of, members, without,
+};
 use conclave_proto::tasks::effective::{
     AccessChange, AccessChanges, AccessHolder, AccessQuery, ChangeQuery, GroupChange, PolicyChange,
     TokenQuery,
@@ -26,7 +30,7 @@ pub(crate) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> AccessCha
                 continue;
             }
             "password policy" => continue,
-            "group" => query.group = Some(group_change(step)),
+            "group" => query.group = Some(group_change(step, steps)),
             "role" | "user" if step.path.starts_with("auth/") => {
                 let role = |fields: &Option<Fields>| fields.clone().map(Value::Object);
                 let roles = [role(&step.current), role(&step.target)];
@@ -141,7 +145,7 @@ fn unknown_admission(step: &ObjectStep) -> String {
     format!("Whom the fields of {} admit, and to what", step.subject)
 }
 
-fn policy_names(fields: &Fields) -> Vec<String> {
+pub(super) fn policy_names(fields: &Fields) -> Vec<String> {
     // A GitHub mapping has them in one text.
     let joined = fields.get("value").and_then(Value::as_str).unwrap_or_default();
     let joined = joined
@@ -167,8 +171,20 @@ fn policy_change(step: &ObjectStep) -> PolicyChange {
     }
 }
 
-fn group_change(step: &ObjectStep) -> GroupChange {
-    let target = json!(step.target);
+fn group_change(step: &ObjectStep, steps: &[ObjectStep]) -> GroupChange {
+    let mut target = json!(step.target);
+    // A member group that the plan deletes never exists outside this one. Its own step shows what its members lose.
+    if let (Some(changes), Some(Value::Array(ids))) =
+        (step.members.get(members::GROUPS), target.get_mut(members::GROUPS))
+    {
+        for deletion in steps.iter().filter(|other| other.target.is_none()) {
+            if let Node::Group(id) = node_of(deletion)
+                && changes.removed.contains_key(&id)
+            {
+                ids.push(json!(id));
+            }
+        }
+    }
     let list = |name: &str| serde_json::from_value(target[name].clone()).unwrap_or_default();
     GroupChange {
         name: step.name.clone(),

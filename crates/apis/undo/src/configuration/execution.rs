@@ -1,45 +1,33 @@
 //! Writes the objects one by one, and stops at the first failure.
-//!
-//! Members and attached policies are removed first, then the policies get their texts, and only then are members and policies
-//! added. So nobody who is to lose a policy gets its earlier text, and nobody who is to get one gets its present text. A
-//! nested group that is created again gets its members last, when the policies of its parents already apply to it.
 
 use super::{
-    Fields, GRANTING_LISTS, ObjectStep, Successors, UNWRITABLE_FIELDS, list_of, members, narrowed, nesting,
+    Fields, ObjectStep, Successors, UNWRITABLE_FIELDS,
+    graph::{Node, node_of},
+    members, nesting,
+    order::{Phase, Write},
     without,
 };
-use crate::{record_failure, timeline::latest_event};
+use crate::{record_failure, timeline::object_events};
 use conclave_proto::tasks::undo::{UndoStep, UndoStepState};
 use conclave_tasks::{Api, TaskError};
 use serde_json::json;
+use std::{collections::BTreeSet, iter::once};
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
-    Removal,
-    PolicyDeletion,
-    PolicyText,
-    NestedGroup,
-    Addition,
-    NestedMembers,
-}
-
-pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [UndoStep]) {
-    let mut writes = Vec::new();
-    for (index, step) in steps.iter().enumerate() {
-        writes.extend(
-            phases(step, steps)
-                .into_iter()
-                .map(|(phase, fields)| (phase, index, fields)),
-        );
-    }
-    writes.sort_by_key(|&(phase, index, _)| (phase, index));
+pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], writes: Vec<Write>, results: &mut [UndoStep]) {
     let mut states: Vec<String> = steps.iter().map(|step| step.state.clone()).collect();
-    let mut new_ids = Successors::new();
-    for (phase, index, fields) in writes {
+    let (mut new_ids, mut deleted_ids) = (Successors::new(), BTreeSet::<String>::new());
+    for Write { phase, index, fields } in writes {
         let (step, result) = (&steps[index], &mut results[index]);
         let api = api.in_namespace(&step.namespace);
         let is_last = fields == step.target;
-        let fields = fields.map(|fields| nesting::with_new_ids(fields, &new_ids));
+        let fields = fields.map(|fields| nesting::with_present_ids(fields, &new_ids, &deleted_ids));
+        if step.kind == "group"
+            && step.current.is_some()
+            && !deleted_ids.is_empty()
+            && let Err(error) = follow_deletions(&api, step, &deleted_ids, &mut states[index]).await
+        {
+            return record_failure(result, &error.message);
+        }
         // A deleted group is written by name, and its state says nothing about a namesake.
         let group_id = step.member_id.as_ref().map(|id| {
             let successor_id = new_ids.get(id).or(step.has_successor.then_some(id));
@@ -51,6 +39,9 @@ pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [Undo
                 let id = group.and_then(|group| group["id"].as_str().map(str::to_owned));
                 new_ids.extend(step.member_id.clone().zip(id));
             });
+        }
+        if let (Node::Group(id), None) = (node_of(step), &fields) {
+            deleted_ids.insert(id);
         }
         match outcome {
             Ok(()) if is_last => (result.state, result.error) = (UndoStepState::Done, None),
@@ -64,36 +55,28 @@ pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], results: &mut [Undo
     }
 }
 
-/// The writes of a step. `None` deletes the object.
-fn phases(step: &ObjectStep, steps: &[ObjectStep]) -> Vec<(Phase, Option<Fields>)> {
-    let has_parent = |id: &String| steps.iter().any(|parent| nesting::adds_group(parent, id));
-    let only = |phase| vec![(phase, step.target.clone())];
-    match (&step.current, &step.target) {
-        (_, None) if step.kind == "policy" => only(Phase::PolicyDeletion),
-        _ if step.kind == "policy" => only(Phase::PolicyText),
-        (_, None) => only(Phase::Removal),
-        (None, Some(target)) if step.member_id.as_ref().is_some_and(has_parent) => vec![
-            (Phase::NestedGroup, Some(nesting::without_members(target))),
-            (Phase::NestedMembers, step.target.clone()),
-        ],
-        (None, _) => only(Phase::Addition),
-        (Some(current), Some(target)) => {
-            let narrowed = narrowed(current, target);
-            if GRANTING_LISTS
-                .iter()
-                .all(|list| list_of(target, list).is_subset(&list_of(current, list)))
-            {
-                only(Phase::Removal)
-            } else if narrowed == *current {
-                only(Phase::Addition)
-            } else {
-                vec![
-                    (Phase::Removal, Some(narrowed)),
-                    (Phase::Addition, step.target.clone()),
-                ]
-            }
+/// Deleting a group removes it from its parents. Updates `state` if nothing else has happened to this step's group.
+async fn follow_deletions(
+    api: &Api,
+    step: &ObjectStep,
+    deleted_ids: &BTreeSet<String>,
+    state: &mut String,
+) -> Result<(), TaskError> {
+    let events = object_events(api, &step.object, step.state_ms).await?;
+    let Some(position) = events.iter().rposition(|event| event.state == *state) else {
+        return Ok(());
+    };
+    for event in events.into_iter().skip(position + 1) {
+        let changes = members::net_changes(once(&event));
+        let only_lost_them = event.difference.before == event.difference.after
+            && !changes.is_empty()
+            && changes.keys().all(|(_, id)| deleted_ids.contains(id));
+        if !only_lost_them {
+            break;
         }
+        *state = event.state;
     }
+    Ok(())
 }
 
 /// Writes or deletes the object if it has `state`, verifies the result, and updates `state`. `group_id` is the ID that a
@@ -156,7 +139,7 @@ async fn verify(
             return Ok(is_same);
         }
     }
-    let Some(event) = latest_event(api, &step.object, step.state_ms).await? else {
+    let Some(event) = object_events(api, &step.object, step.state_ms).await?.pop() else {
         return Ok(false);
     };
     *state = event.state;

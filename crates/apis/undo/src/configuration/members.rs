@@ -1,7 +1,7 @@
 //! A group's lists of members. History has only their changes, and a write needs them whole.
 
 use super::{Fields, ObjectStep, Successors, list_of};
-use conclave_proto::history::ConfigurationEvent;
+use conclave_proto::{history::ConfigurationEvent, tasks::MissingPermission};
 use conclave_tasks::{Api, ENDS_FIELD, TaskError, api::strings, digest_of, permissions::unless_denied};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +41,7 @@ pub(super) async fn complete(
     };
     let mut group = Value::Null;
     if step.current.is_some() {
-        let Some(stored_group) = api.read(&step.path).await? else {
+        let Some(stored_group) = read_group(api, &step.path).await? else {
             return Ok(false);
         };
         group = stored_group;
@@ -95,10 +95,22 @@ pub(super) async fn complete(
     Ok(true)
 }
 
+/// Reads a group that the plan cannot do without.
+pub(super) async fn read_group(api: &Api, path: &str) -> Result<Option<Value>, TaskError> {
+    unless_denied(api.read(path).await)?.ok_or_else(|| {
+        TaskError::lacking(vec![MissingPermission {
+            path: path.to_owned(),
+            capabilities: vec!["read".to_owned()],
+        }])
+    })
+}
+
 async fn why_not_member(api: &Api, list: &str, id: &str) -> Result<Option<&'static str>, TaskError> {
     let kind = if list == ENTITIES { "entity" } else { "group" };
     Ok(
         match unless_denied(api.read(&format!("identity/{kind}/id/{id}")).await)? {
+            None if list == GROUPS => Some("you may not read whether that group exists"),
+            Some(None) if list == GROUPS => Some("that group was deleted"),
             None => Some("you may not read whether they are disabled or deleted"),
             Some(None) => Some("they were deleted"),
             Some(Some(member)) => (member["disabled"] == true).then_some("they are disabled or offboarded"),

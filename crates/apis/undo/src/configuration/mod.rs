@@ -7,17 +7,24 @@
 //! | `nesting` | returns a group that is created again to its parents |
 //! | `setups` | keeps the objects of a team, an application or single sign-on together |
 //! | `access` | who gains and who loses what |
-//! | `execution` | the order of the writes, and their verification |
+//! | `graph` | who has which policies, and how a write changes that |
+//! | `exposure` | whether someone's rules between two writes may allow too much |
+//! | `order` | the order of the writes |
+//! | `execution` | the writes, and their verification |
 
 mod access;
 mod execution;
+mod exposure;
+mod graph;
 mod limits;
 mod members;
 mod nesting;
+mod order;
 mod setups;
 
 pub(super) use access::access_changes;
 pub(super) use execution::execute;
+pub(super) use order::order_writes;
 
 use super::{
     obstacle,
@@ -44,6 +51,7 @@ const UNWRITABLE_FIELDS: [&str; 2] = ["alias", "aliases"];
 const GRANTING_LISTS: [&str; 4] = ["policies", "token_policies", members::ENTITIES, members::GROUPS];
 /// These steps are sequential, and a task has no time for more.
 const OBJECTS_MAX: usize = 2_000;
+const NAME_IS_TAKEN: &str = "another group has its name now";
 
 /// What an undo does to one object.
 #[derive(Serialize)]
@@ -83,6 +91,7 @@ struct Finding {
 impl ObjectStep {
     pub(super) fn describe(&self) -> UndoStep {
         let action = match (&self.current, &self.target) {
+            _ if self.has_successor => "add its members; an earlier undo created it without them",
             (None, _) if self.kind == "group" => "create it again, with a new ID",
             (None, _) => "create it again",
             (_, None) if limits::forbids_creation(&self.kind, &self.path) => {
@@ -92,11 +101,16 @@ impl ObjectStep {
             _ => "change it back",
         };
         let shown = |fields: &Option<Fields>| fields.as_ref().map(|fields| without(fields, &members::LISTS));
+        let current = if self.has_successor {
+            &self.target
+        } else {
+            &self.current
+        };
         UndoStep {
             subject: self.subject.clone(),
             action: action.to_owned(),
             difference: Some(ObjectDifference {
-                before: shown(&self.current),
+                before: shown(current),
                 after: shown(&self.target),
                 members: self.members.clone(),
                 ..ObjectDifference::default()
@@ -129,12 +143,12 @@ pub(super) async fn plan(
     let mut findings = Vec::new();
     for timeline in &timelines.objects {
         findings.push(match api.facts().has_token {
-            true => examine(api, timeline, &Successors::new()).await?,
+            true => examine(api, timelines, timeline, &Successors::new()).await?,
             false => Finding::impossible("undoing configuration needs a Vault token"),
         });
     }
     if api.facts().has_token {
-        nesting::examine_parents(api, &timelines.objects, &mut findings).await?;
+        nesting::examine_parents(api, timelines, &mut findings).await?;
     }
     report.needs_token = !api.facts().has_token && !findings.is_empty();
 
@@ -179,7 +193,13 @@ pub(super) async fn plan(
     nesting::require_members(&new_members, &mut findings);
 
     let (mut steps, mut permissions) = (Vec::new(), BTreeMap::<String, Permissions>::new());
-    for (finding, timeline) in findings.into_iter().zip(&timelines.objects) {
+    let mut objects = Vec::from_iter(findings.into_iter().zip(&timelines.objects));
+    // Causes come first: a group cannot take back a member that stays deleted.
+    objects.sort_by_key(|(_, timeline)| {
+        let event = &timeline.latest().event;
+        event.kind == "group" && event.difference.after.is_some()
+    });
+    for (finding, timeline) in objects {
         let subject = &timeline.latest().subject;
         report.obstacles.extend(
             finding
@@ -243,6 +263,7 @@ impl Finding {
 
 async fn examine(
     api: &Api,
+    timelines: &Timelines,
     timeline: &Timeline<ConfigurationEvent>,
     successors: &Successors,
 ) -> Result<Finding, TaskError> {
@@ -318,7 +339,10 @@ async fn examine(
         if let (None, Some(target)) = (&step.current, &step.target) {
             // A deleted group's ID cannot be used again, and a write by name would replace a namesake.
             step.path = format!("{GROUPS_PATH}{}", target["name"].as_str().unwrap_or_default());
-            match api.read(&step.path).await? {
+            match members::read_group(&api, &step.path).await? {
+                Some(group) if !nesting::is_successor(timelines, event, &group) => {
+                    return Ok(Finding::impossible(NAME_IS_TAKEN));
+                }
                 Some(group) if members::is_same_group(&group, target) => {
                     finding.successor_id = group["id"].as_str().map(str::to_owned);
                     return Ok(finding);
@@ -327,7 +351,7 @@ async fn examine(
                 Some(group) if members::is_same_group(&group, &nesting::without_members(target)) => {
                     finding.successor_id = group["id"].as_str().map(str::to_owned);
                 }
-                Some(_) => return Ok(Finding::impossible("another group has its name now")),
+                Some(_) => return Ok(Finding::impossible(NAME_IS_TAKEN)),
                 None => {}
             }
             step.has_successor = finding.successor_id.is_some();

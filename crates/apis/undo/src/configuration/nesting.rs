@@ -9,8 +9,8 @@ use super::{
 };
 use crate::timeline::{Timeline, Timelines};
 use conclave_proto::history::ConfigurationEvent;
-use conclave_tasks::{Api, TaskError};
-use serde_json::json;
+use conclave_tasks::{Api, TaskError, api::strings};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Each round finds the successors of one more level of deleted groups.
@@ -19,10 +19,10 @@ const ROUNDS_MAX: usize = 16;
 /// By a deleted group's ID: that of the group in its place, or the same if that is yet to be created.
 pub(super) type Successors = BTreeMap<String, String>;
 
-/// Examines again the groups that lost a member group which returns. `findings` correspond to `timelines`.
+/// Examines again the groups that lost a member group which returns. `findings` correspond to `timelines.objects`.
 pub(super) async fn examine_parents(
     api: &Api,
-    timelines: &[Timeline<ConfigurationEvent>],
+    timelines: &Timelines,
     findings: &mut [Finding],
 ) -> Result<(), TaskError> {
     let mut known = Successors::new();
@@ -32,21 +32,62 @@ pub(super) async fn examine_parents(
             let id = finding.successor_id.clone().or_else(planned_id)?;
             Some((group_id(&timeline.latest().event)?, id))
         };
-        let successors: Successors = findings.iter().zip(timelines).filter_map(successor).collect();
+        let successors: Successors = findings
+            .iter()
+            .zip(&timelines.objects)
+            .filter_map(successor)
+            .collect();
         if successors == known {
             break;
         }
-        for (finding, timeline) in findings.iter_mut().zip(timelines) {
+        for (finding, timeline) in findings.iter_mut().zip(&timelines.objects) {
             if timeline
                 .selected()
                 .any(|event| event.difference.members.contains_key(GROUPS))
             {
-                *finding = examine(api, timeline, &successors).await?;
+                *finding = examine(api, timelines, timeline, &successors).await?;
             }
         }
         known = successors;
     }
     Ok(())
+}
+
+/// Whether an undo created `group` in place of the one whose last event is `deletion`, and nothing else has changed it.
+pub(super) fn is_successor(timelines: &Timelines, deletion: &ConfigurationEvent, group: &Value) -> bool {
+    let groups = || {
+        let all = timelines.objects.iter().chain(&timelines.other_objects);
+        all.filter(|timeline| timeline.first().event.kind == "group")
+    };
+    let find = |id: &str| groups().find(|timeline| group_id(&timeline.latest().event).as_deref() == Some(id));
+    let is_restored = |timeline: &Timeline<ConfigurationEvent>| {
+        timeline.first().event.difference.before.is_none() && timeline.first().change.is_undo
+    };
+    let deleted_id = group_id(deletion).unwrap_or_default();
+    let has_lost_it = |timeline: &Timeline<ConfigurationEvent>| {
+        let mut changes = timeline
+            .0
+            .iter()
+            .filter_map(|entry| entry.event.difference.members.get(GROUPS));
+        changes.any(|members| members.removed.contains_key(&deleted_id))
+    };
+    // Nesting a group leaves no event of its own, and a title proves nothing. So each parent must be a former one.
+    let is_former_parent = |id: &String| match find(id) {
+        Some(parent) if is_restored(parent) => {
+            groups()
+                .any(|former| has_lost_it(former) && former.latest().event.name == parent.first().event.name)
+                || has_lost_it(parent)
+        }
+        Some(parent) => has_lost_it(parent),
+        None => timelines
+            .hidden_parents
+            .get(&deleted_id)
+            .is_some_and(|ids| ids.contains(id)),
+    };
+    let timeline = find(group["id"].as_str().unwrap_or_default());
+    timeline
+        .is_some_and(|timeline| is_restored(timeline) && timeline.0.iter().all(|entry| entry.change.is_undo))
+        && strings(&group["parent_group_ids"]).iter().all(is_former_parent)
 }
 
 /// The IDs by which parents list the groups that these steps create.
@@ -157,10 +198,14 @@ pub(super) fn without_members(group: &Fields) -> Fields {
     narrowed(group, &without(group, &LISTS))
 }
 
-/// Replaces former IDs among the member groups.
-pub(super) fn with_new_ids(mut fields: Fields, new_ids: &Successors) -> Fields {
+/// Replaces former IDs among the member groups, and leaves out those that the undo has deleted.
+pub(super) fn with_present_ids(
+    mut fields: Fields,
+    new_ids: &Successors,
+    deleted_ids: &BTreeSet<String>,
+) -> Fields {
     if fields.contains_key(GROUPS) {
-        let ids = list_of(&fields, GROUPS);
+        let ids = &list_of(&fields, GROUPS) - deleted_ids;
         let ids: BTreeSet<&String> = ids.iter().map(|id| new_ids.get(id).unwrap_or(id)).collect();
         fields.insert(GROUPS.to_owned(), json!(ids));
     }

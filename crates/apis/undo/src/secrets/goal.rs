@@ -209,12 +209,22 @@ impl Goal {
 
         // Each part may be as the events left it, or as an interrupted undo did.
         let left = timeline.last_selected();
-        let is_active_expected =
-            is_gone || [left.active_after, timeline.first().event.active_before].contains(&secret.active);
+        // Undoing a write to a deleted secret leaves the new version active, but deleted. Readers again get nothing.
+        let is_deleted_again = self.active.zip(secret.active).is_some_and(|(earlier, later)| {
+            let adds_it =
+                |event: &SecretEvent| event.action == SecretAction::Put && event.versions.contains(&later);
+            left.active_after.is_none_or(|version| version == earlier)
+                && timeline.selected().any(|event| is_hidden_by(event, earlier))
+                && timeline.others().any(adds_it)
+                && !secret.live.contains(&later)
+        });
+        let is_active_expected = is_gone
+            || is_deleted_again
+            || [left.active_after, timeline.first().event.active_before].contains(&secret.active);
         if !is_active_expected
             || ![&left.name, &self.name].contains(&&latest.name)
             || (self.name != latest.name && timeline.others().any(is_move_from_hidden_name))
-            || (was_deleted_later && self.active != secret.active)
+            || (was_deleted_later && !is_deleted_again && self.active != secret.active)
             || timeline
                 .interleaved()
                 .any(|event| event.active_before != event.active_after)

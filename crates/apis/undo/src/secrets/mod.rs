@@ -48,6 +48,9 @@ pub(super) struct SecretStep {
     /// Its name now.
     name: String,
     actions: Vec<Action>,
+    /// The time of its latest event.
+    #[serde(skip)]
+    state_ms: u64,
     #[serde(skip)]
     goal: Goal,
 }
@@ -142,6 +145,7 @@ pub(super) async fn plan(
                         location,
                         name,
                         actions,
+                        state_ms: timeline.latest().time_ms,
                         goal,
                     });
                 }
