@@ -18,6 +18,16 @@ pub fn format_time_ms(time_ms: u64) -> String {
     timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
+/// A rounded duration for messages, such as `40 s` or `360.0 days`.
+pub fn format_period_ms(period_ms: u64) -> String {
+    let seconds = period_ms as f64 / 1_000.0;
+    match seconds {
+        ..7_200.0 => format!("{seconds:.0} s"),
+        ..172_800.0 => format!("{:.1} hours", seconds / 3_600.0),
+        _ => format!("{:.1} days", seconds / 86_400.0),
+    }
+}
+
 /// Parses a duration with a unit. Months and years are rejected, because their length varies.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let span: Span = text.trim().parse().ok()?;

@@ -9,7 +9,7 @@ use crate::{
 use clap::Args;
 use conclave_client::ClientError;
 use conclave_proto::cluster_time::{self, ClusterTime, TIME_ERROR_MAX_MS, TimeChange, TimeCorrectionPlan};
-use conclave_types::time::format_time_ms;
+use conclave_types::time::{format_period_ms, format_time_ms};
 
 pub(crate) const ADVICE: &str =
     "Check NTP on the nodes. When their clocks are right, run `conclave cluster correct-time`.";
@@ -72,7 +72,7 @@ impl CorrectTime {
 }
 
 fn describe(plan: &TimeCorrectionPlan) -> String {
-    let period = format_period(plan.ahead_ms.unsigned_abs());
+    let period = format_period_ms(plan.ahead_ms.unsigned_abs());
     let effect = match plan.change {
         TimeChange::None => "There is nothing to correct.".to_owned(),
         TimeChange::Back => format!(
@@ -116,14 +116,5 @@ pub(crate) fn warning(response: &Result<ClusterTime, ClientError>) -> Option<Str
 
 fn difference(ahead_ms: i64) -> String {
     let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
-    format!("{} {direction}", format_period(ahead_ms.unsigned_abs()))
-}
-
-fn format_period(period_ms: u64) -> String {
-    let seconds = period_ms as f64 / 1_000.0;
-    match seconds {
-        ..7_200.0 => format!("{seconds:.0} s"),
-        ..172_800.0 => format!("{:.1} hours", seconds / 3_600.0),
-        _ => format!("{:.1} days", seconds / 86_400.0),
-    }
+    format!("{} {direction}", format_period_ms(ahead_ms.unsigned_abs()))
 }

@@ -1,22 +1,28 @@
 //! What a bundle cannot show even if it has every entry in its scope.
 //!
-//! Only the signed checkpoint and the entries are used, so the author of a bundle cannot leave a gap out. A gap is
+//! Only the signed checkpoint, the entries and this host's clock are used, so the author of a bundle cannot leave a gap out. A gap is
 //! reported unless the entries prove that it is outside the bundle's period.
 
 use super::{
     Checkpoint, Log,
     misdated::{header_dates, misdated_gaps},
 };
-use conclave_cluster::model::Calendar;
+use conclave_cluster::{
+    model::Calendar,
+    time::{Clocks, SystemClocks},
+};
 use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     bundle::BundleHeader,
+    cluster_time::TIME_ERROR_MAX_MS,
 };
 
 /// Finds the gaps of one bundle while its entries are read.
 pub struct BundleGaps {
     restores: Vec<RestoreBounds>,
     calendar: Calendar,
+    /// The date of the bundle's last entry.
+    last_ms: u64,
 }
 
 /// A restore or recovery, and the times of the nearest entries around it.
@@ -29,6 +35,8 @@ struct RestoreBounds {
 
 const AGGREGATED_TEXT: &str = "a burst of denied requests for different secrets shares one aggregated entry, which is \
                                in no secret's bundle; an export of the period has such entries";
+const FUTURE_TEXT: &str = "the entry after the period is dated in the future, so entries that were logged in the period may \
+                           be dated after it; export again without an end";
 
 impl BundleGaps {
     /// Starts with the restores and recoveries that a checkpoint lists.
@@ -41,12 +49,14 @@ impl BundleGaps {
         Self {
             restores: restores.collect(),
             calendar: checkpoint.calendar.clone(),
+            last_ms: 0,
         }
     }
 
     /// Notes an entry of the bundle.
     pub fn add_entry(&mut self, leaf: u64, state_ms: u64) {
         let time_ms = self.calendar.ordered_date_ms(state_ms);
+        self.last_ms = self.last_ms.max(time_ms);
         for restore in &mut self.restores {
             if leaf < restore.records {
                 restore.since_ms = restore
@@ -66,6 +76,14 @@ impl BundleGaps {
         }
         let (since_ms, until_ms) = header_dates(&self.calendar, header);
         let mut gaps = misdated_gaps(&self.calendar, since_ms, until_ms);
+        // Before a correction, only the verifier's own clock shows that the entries after the period are dated late.
+        let now_ms = SystemClocks::default().wall_ms();
+        if until_ms.is_some_and(|until_ms| until_ms <= self.last_ms)
+            && since_ms.unwrap_or(0) <= now_ms
+            && self.last_ms > now_ms + TIME_ERROR_MAX_MS
+        {
+            gaps.push(AuditGap::new(GapKind::Misdated, FUTURE_TEXT));
+        }
         for restore in self.restores {
             let records = restore.records;
             let text = format!(

@@ -6,7 +6,7 @@ use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     bundle::BundleHeader,
 };
-use conclave_types::time::format_time_ms;
+use conclave_types::time::{format_period_ms, format_time_ms};
 
 /// A bundle's period as dates. The header has state times, so this is the longest period whose entries are all between those.
 pub(super) fn header_dates(calendar: &Calendar, header: &BundleHeader) -> (Option<u64>, Option<u64>) {
@@ -35,11 +35,11 @@ pub(super) fn misdated_gaps(
             continue;
         }
         let (first, last) = (format_time_ms(first_ms), format_time_ms(last_ms));
-        let error_s = correction.ahead_ms.unsigned_abs() / 1_000;
+        let error = format_period_ms(correction.ahead_ms.unsigned_abs());
         let direction = if behind_ms > 0 { "early" } else { "late" };
         let text = format!(
-            "the cluster's time was wrong, so entries that were logged from {first} to {last} may be dated up to \
-             {error_s} seconds {direction}; extend the period beyond both times to see them all"
+            "the cluster's time was wrong, so entries that were logged from {first} to {last} may be dated about \
+             {error} {direction}; extend the period beyond both times to see them all"
         );
         let shifted_gap = |shift_ms: i64| {
             let [since_ms, until_ms] =

@@ -10,7 +10,7 @@ use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     cluster_time::TIME_ERROR_MAX_MS,
 };
-use conclave_types::time::format_time_ms;
+use conclave_types::time::{format_period_ms, format_time_ms};
 use std::io;
 
 /// The period of a search in the audit log or in history.
@@ -19,6 +19,8 @@ pub struct SearchedPeriod<'v> {
     /// The bounds as dates.
     since_ms: Option<u64>,
     until_ms: Option<u64>,
+    /// Late dates move entries only past a period's end, so one that includes the newest entry misses none.
+    has_later_entries: bool,
     uncorrected: Option<UncorrectedTime>,
 }
 
@@ -39,16 +41,12 @@ impl<'v> SearchedPeriod<'v> {
         since_ms: Option<u64>,
         until_ms: Option<u64>,
     ) -> io::Result<Self> {
-        // Late dates move entries only past a period's end, so one that includes the newest entry misses none.
-        let uncorrected = match until_ms {
-            Some(until_ms) if until_ms <= view.time_ms() => UncorrectedTime::find(cluster, view)?,
-            _ => None,
-        };
         Ok(Self {
             view,
             since_ms: view.calendar().date_bound_ms(since_ms),
             until_ms: view.calendar().date_bound_ms(until_ms),
-            uncorrected,
+            has_later_entries: until_ms.is_some_and(|until_ms| until_ms <= view.time_ms()),
+            uncorrected: UncorrectedTime::find(cluster, view)?,
         })
     }
 
@@ -75,11 +73,11 @@ impl<'v> SearchedPeriod<'v> {
         let is_future = self.since_ms > Some(cluster_ms.max(wall_ms));
         let until_ms = self.until_ms.or(is_future.then_some(u64::MAX));
         let mut gaps = misdated_gaps(calendar, self.since_ms, until_ms);
-        let uncorrected_gap = self.uncorrected.map(|time| {
-            let (first, error_s) = (format_time_ms(time.first_date_ms), time.ahead_ms / 1_000);
+        let uncorrected_gap = self.uncorrected.filter(|_| self.has_later_entries).map(|time| {
+            let (first, error) = (format_time_ms(time.first_date_ms), format_period_ms(time.ahead_ms));
             let text = format!(
                 "the cluster's time is ahead of its hosts' clocks, so entries that were logged since {first} may be dated \
-                 about {error_s} seconds late; leave out the period's end to see them, and run `conclave cluster correct-time`"
+                 about {error} late; leave out the period's end to see them, and run `conclave cluster correct-time`"
             );
             let last_ms = cluster_ms.saturating_sub(time.ahead_ms).max(wall_ms);
             AuditGap::new(GapKind::Misdated, text).during(Some(time.first_date_ms), Some(last_ms))

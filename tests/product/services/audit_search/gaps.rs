@@ -265,8 +265,11 @@ async fn a_restore_while_the_time_is_ahead_is_a_gap_of_the_real_period_that_it_l
             "{text}"
         );
     }
-    let export = Verdicts::of(&cluster, &period).export;
-    assert!(export.contains("time is ahead"), "{export}");
+    let verdicts = Verdicts::of(&cluster, &period);
+    for gap in ["time is ahead", "cluster was restored"] {
+        assert!(verdicts.export.contains(gap), "{}", verdicts.export);
+    }
+    verdicts.assert_verifiers_gap("dated in the future", true);
     cluster.succeed(&["cluster", "correct-time", "--yes"]);
 
     for command in [&["audit", "list"][..], &["history"]] {
@@ -280,6 +283,20 @@ async fn a_restore_while_the_time_is_ahead_is_a_gap_of_the_real_period_that_it_l
             .await
             .has_gap(GapKind::Restore)
     );
+}
+
+#[tokio::test]
+async fn a_smaller_jump_before_a_large_one_is_a_gap_too() {
+    let (mut cluster, _) = start().await;
+    cluster.advance_clock_s(3_600).await;
+    let since_ms = Timestamp::now().as_millisecond();
+    cluster.client().put("misdated", b"x").await.expect("a put");
+    let period = json!({"since_ms": since_ms, "until_ms": Timestamp::now().as_millisecond() + 1});
+    cluster.advance_clock_s(86_400).await;
+    cluster.set_clock_back_s(90_000).await;
+    assert!(search(&cluster, period.clone()).await.has_gap(GapKind::Misdated));
+    cluster.succeed(&["cluster", "correct-time", "--yes"]);
+    assert!(search(&cluster, period).await.has_gap(GapKind::Misdated));
 }
 
 /// That release knows no corrections, and requires one entry whose raw time is before the start.

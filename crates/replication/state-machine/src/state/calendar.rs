@@ -8,6 +8,8 @@ use std::io;
 
 /// The maximum number of steps in the search for a pause in the audit log.
 const SEARCH_STEPS_MAX: usize = 512;
+/// The most of an error that is attributed to drift. More may come from an earlier, smaller jump.
+const DRIFT_MAX_MS: i64 = 30_000;
 
 impl StateView {
     /// All changes of the calendar, oldest first. Their number is its revision.
@@ -18,7 +20,7 @@ impl StateView {
     /// The state time from which audit entries may be misdated, if the cluster is `ahead_ms` ahead at the state time `now_ms`.
     ///
     /// A jump forward looks like downtime: it leaves a pause of its length in the log. So this is in the first such
-    /// pause since the last correction. Without one, all entries since that correction are in doubt.
+    /// pause since the last correction. Without one, as after several jumps, all entries since that correction are in doubt.
     pub fn misdated_from_ms(&self, ahead_ms: i64, now_ms: u64) -> io::Result<u64> {
         let entry_ms = |since_ms: u64, until_ms: Option<u64>, is_last: bool| -> io::Result<Option<u64>> {
             let filter = AuditFilter {
@@ -35,8 +37,7 @@ impl StateView {
             .corrections()
             .last()
             .map_or(0, |correction| correction.from_ms);
-        // Drift may have added to the jump.
-        let Ok(pause_ms) = u64::try_from(ahead_ms - ahead_ms / 10) else {
+        let Ok(pause_ms) = u64::try_from(ahead_ms - (ahead_ms / 10).min(DRIFT_MAX_MS)) else {
             return Ok(start_ms);
         };
         let mut time_ms = match start_ms.max(tree.gone_until_ms) {

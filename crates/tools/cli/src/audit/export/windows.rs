@@ -41,12 +41,14 @@ impl Exporter<'_> {
             .notices
             .retain(|notice| has_windows && gaps.iter().all(|gap| gap.text != *notice));
         self.summary.notices.extend(coverage.notices);
-        self.summary.gaps.extend(
-            coverage
-                .gaps
-                .into_iter()
-                .filter(|gap| gap.kind == GapKind::Misdated || (has_windows && gap.kind == GapKind::Window)),
-        );
+        // A bundle dates a restore by its entries, which a wrong time moves out of the period.
+        let is_misdated = coverage.gaps.iter().any(|gap| gap.kind == GapKind::Misdated);
+        coverage.gaps.retain(|gap| match gap.kind {
+            GapKind::Misdated | GapKind::Restore => is_misdated,
+            GapKind::Window => has_windows,
+            _ => false,
+        });
+        self.summary.gaps.extend(coverage.gaps);
         Ok(())
     }
 }
