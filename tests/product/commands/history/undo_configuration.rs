@@ -281,6 +281,7 @@ async fn no_step_lifts_a_restriction_early() {
     let admin = Cli::administrator(&cluster);
     let (ada, nobody) = (prepare_restrictions(&admin), "member_entity_ids=");
     let ada = ada.as_str();
+    let lead = admin.with_rules("lead", &[("identity/*", "read update list")]);
     let narrow = r#"path "secret/data/web/key" { capabilities = ["list"] }"#;
     admin.succeed_with("policy write narrow -", narrow);
     for (name, policies) in [
@@ -311,7 +312,8 @@ async fn no_step_lifts_a_restriction_early() {
     // Each of these denies something that the other allows.
     let undo = change([("f", ada), ("g", ada)]);
     let id = last_id(&admin);
-    admin.expect(&undo, 5, &["nothing was changed", "one by one"]);
+    admin.expect(&undo, 5, &["nothing was changed", "Make the changes yourself"]);
+    lead.expect(&undo, 5, &["nothing was changed", "sys/policies/acl/no-pay"]);
     assert_eq!(last_id(&admin), id);
     for name in ["f", "g"] {
         admin.succeed(&format!("{undo} --name {name}"));

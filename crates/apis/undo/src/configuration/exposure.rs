@@ -11,7 +11,7 @@ pub(super) struct Rule {
     /// The letters and digits of its block, or what identifies an unknown rule.
     body: String,
     /// Whether it stands for a policy that may have any rules.
-    is_unknown: bool,
+    pub(super) is_unknown: bool,
 }
 
 pub(super) type Rules<'a> = BTreeSet<&'a Rule>;
@@ -74,6 +74,9 @@ impl Rule {
         if self.pattern == other.pattern {
             return self.restricts();
         }
+        if self.body == other.body && !self.restricts() {
+            return false;
+        }
         let may_win = self.pattern.contains('{') || stem(&self.pattern).len() >= stem(&other.pattern).len();
         let is_replaced = |rule: &&Self| !rule.is_unknown && rule.pattern == self.pattern;
         may_win && self.may_overlap(other) && !rules.iter().any(is_replaced)
@@ -134,4 +137,21 @@ fn excess<'a>(rule: &'a Rule, side: &Rules<'a>, missing: &[&'a Rule], between: &
     }
     let limits = missing.iter().filter(|other| other.may_limit(rule, between));
     limits.copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_narrow_rule_matters_only_if_it_differs_from_the_wide_one() {
+        for (capability, is_exposed) in [("read", false), ("list", true)] {
+            let text = format!(
+                "path \"a/*\" {{ capabilities = [\"read\"] }}\npath \"a/b\" {{ capabilities = [\"{capability}\"] }}"
+            );
+            let rules = Rule::scan(&text).expect("no block comment");
+            let (wide, both) = (Rules::from([&rules[0]]), Rules::from_iter(&rules));
+            assert_eq!(may_expose(&wide, &both, &both), is_exposed, "{capability}");
+        }
+    }
 }

@@ -13,6 +13,9 @@ use super::{
 use conclave_tasks::{Api, TaskError};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The most unreadable policies and groups that a refusal names.
+const UNKNOWN_PATHS_MAX: usize = 8;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Removal,
@@ -67,7 +70,7 @@ async fn order_in_namespace(
     let needs_all_groups = own_steps
         .iter()
         .any(|step| matches!(step.kind.as_str(), "policy" | "person"));
-    let mut stuck_index = 0;
+    let (mut stuck_index, mut unknown_paths) = (0, BTreeSet::new());
     // Most plans have an order that is safe whatever the policies say.
     for reads_policies in [false, true] {
         let before = Graph::read(api, &own_steps, needs_all_groups || reads_policies).await?;
@@ -87,13 +90,42 @@ async fn order_in_namespace(
             Ok(ordered) => return Ok(ordered),
             Err(index) => stuck_index = index,
         }
+        unknown_paths = unknown_paths_of(&steps[stuck_index], [&before, &after], &texts);
     }
+    // Undoing the objects one by one is no advice: that has the same effect, unchecked.
+    let advice = match Vec::from_iter(unknown_paths.into_iter().take(UNKNOWN_PATHS_MAX)).join(", ") {
+        paths if paths.is_empty() => "Make".to_owned(),
+        paths => {
+            format!("The rules of {paths} are unknown. Try again with a token that may read them, or make")
+        }
+    };
     Err(TaskError::conflict(format!(
         "nothing was changed, because between the step for {} and the others, someone might have access that they have \
-         neither before nor after. A policy or group that you may not read can be the reason. Undo the objects one by one, \
-         with --kind and --name",
+         neither before nor after. {advice} the changes yourself, and remove what allows before what denies; \
+         `conclave history` shows them",
         steps[stuck_index].subject
     )))
+}
+
+/// The policies and groups whose rules are unknown, among those of the holders whom a step concerns.
+fn unknown_paths_of(step: &ObjectStep, graphs: [&Graph; 2], texts: &Texts) -> BTreeSet<String> {
+    let edges = graphs[0].changes(step, step.target.as_ref());
+    let mut nodes = BTreeSet::new();
+    for graph in graphs {
+        nodes.extend(
+            graph
+                .holders(&edges)
+                .iter()
+                .flat_map(|holder| graph.policies_of(holder)),
+        );
+    }
+    nodes.retain(|node| texts.get(node).into_iter().flatten().any(|rule| rule.is_unknown));
+    let path = |node: Node| match node {
+        Node::Policy(name) => Some(format!("sys/policies/acl/{name}")),
+        Node::HiddenPolicies(id) => Some(format!("identity/group/id/{id}")),
+        _ => None,
+    };
+    nodes.into_iter().filter_map(path).collect()
 }
 
 /// Replaces the unknown rules of the policies that the caller may read.
