@@ -270,6 +270,12 @@ impl Cluster {
         self.inner.status.subscribe()
     }
 
+    /// Watches the term, the leader, this node's role, the membership and a halt, as [`Self::status`] shows
+    /// them. No other change wakes the subscriber, so the other fields are outdated.
+    pub fn topology(&self) -> watch::Receiver<RaftStatus> {
+        self.inner.topology.subscribe()
+    }
+
     /// This node's current status, which reflects every write that it has acknowledged.
     pub fn current_status(&self) -> ClusterStatus {
         let raft = self.inner.raft.status().borrow().clone();
@@ -511,6 +517,7 @@ pub(crate) struct Inner {
     change_records: ChangeAuthorizations,
     space: Arc<dyn SpaceProbe>,
     status: watch::Sender<ClusterStatus>,
+    topology: watch::Sender<RaftStatus>,
     report: watch::Sender<bytes::Bytes>,
     /// Background tasks, aborted when the node stops.
     tasks: Mutex<JoinSet<()>>,

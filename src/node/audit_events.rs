@@ -46,11 +46,11 @@ pub(super) async fn record_unsealing(app: Arc<AppState>, stop: CancellationToken
 
 /// Audits membership changes while this node is the leader.
 pub(super) async fn record_membership(app: Arc<AppState>) {
-    let (mut status, mut seal) = (app.cluster.status(), app.sealer.status());
+    let (mut topology, mut seal) = (app.cluster.topology(), app.sealer.status());
     let (mut known_members, mut pending) = (Members::new(), Vec::new());
     loop {
         {
-            let raft = &status.borrow_and_update().raft;
+            let raft = topology.borrow_and_update();
             let changes = changes(&known_members, &raft.members);
             if raft.members_committed && !changes.is_empty() {
                 // The first membership that a node learns is not a change.
@@ -67,7 +67,7 @@ pub(super) async fn record_membership(app: Arc<AppState>) {
             pending.clear();
         }
         let change_result = tokio::select! {
-            changed = status.changed() => changed,
+            changed = topology.changed() => changed,
             changed = seal.changed() => changed,
         };
         if change_result.is_err() {

@@ -245,12 +245,12 @@ impl Node {
     }
 
     async fn wait_for_halt(&self) -> RunError {
-        let mut status = self.components.app.cluster.status();
-        let Ok(status) = status.wait_for(|status| status.raft.halted.is_some()).await else {
+        let mut topology = self.components.app.cluster.topology();
+        let Ok(raft) = topology.wait_for(|raft| raft.halted.is_some()).await else {
             return RunError::Halted("the replication layer stopped".to_owned());
         };
-        let reason = status.raft.halted.clone().unwrap_or_default();
-        if status.raft.reverted {
+        let reason = raft.halted.clone().unwrap_or_default();
+        if raft.reverted {
             RunError::Reverted(reason)
         } else {
             RunError::Halted(reason)

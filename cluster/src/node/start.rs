@@ -104,6 +104,7 @@ async fn open_and_spawn(
         change_records: ChangeAuthorizations::default(),
         space,
         status: watch::Sender::new(ClusterStatus::default()),
+        topology: watch::Sender::default(),
         report: watch::Sender::default(),
         tasks: Mutex::default(),
         _directory: directory,
@@ -116,6 +117,7 @@ async fn open_and_spawn(
     let status = node
         .current_status(node.raft.status().borrow().clone())
         .map_err(|error| StartError::Storage(error.to_string()))?;
+    node.topology.send_replace(status.raft.clone());
     node.status.send_replace(status);
     tasks.spawn("publishes the status", status_publisher::run(node.clone()));
     tasks.spawn("publishes a halt", status_publisher::publish_halt(node.clone()));

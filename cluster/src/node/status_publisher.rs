@@ -7,6 +7,7 @@ use crate::{
 };
 use conclave_raft::node::RaftStatus;
 use conclave_state_machine::state::retry_on_corruption;
+use futures::FutureExt;
 use std::{io, sync::Arc, time::Duration};
 
 /// Refresh interval for values that change without an event.
@@ -18,10 +19,9 @@ const PUBLISH_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
-    let (mut raft_status, mut role_watch) = (node.raft.status(), node.raft.status());
+    let mut raft_status = node.raft.status();
     let mut clock_report = node.clock_report.subscribe();
     loop {
-        raft_status.mark_unchanged();
         clock_report.mark_unchanged();
         let raft = raft_status.borrow().clone();
         match retry_on_corruption(|| node.current_status(raft.clone())) {
@@ -31,22 +31,29 @@ pub(super) async fn run(node: Arc<Inner>) {
                     *before = new_status;
                     has_changed
                 });
+                node.publish_topology(&raft);
             }
             Err(error) => {
                 let fault = Fault::from_read_error("the state's metadata", &error);
                 fault.halt(&node.raft).await;
             }
         }
-        let role_change = role_watch.wait_for(|now| !same_leader_and_members(now, &raft));
+        let role_change = raft_status.wait_for(|now| !same_leader_and_members(now, &raft));
         if matches!(
             tokio::time::timeout(PUBLISH_INTERVAL_MIN, role_change).await,
             Ok(Ok(_))
         ) {
             continue;
         }
+        // Every heartbeat changes a leader's Raft status. That matters only while the quorum is in doubt.
+        let has_quorum = node
+            .barriers
+            .staleness()
+            .is_some_and(|age| age <= node.options.staleness_bound);
+        let is_news = |now: &RaftStatus| *now != raft && !(has_quorum && same_except_heartbeats(now, &raft));
         tokio::select! {
             biased;
-            changed = raft_status.changed() => if changed.is_err() { return },
+            is_closed = raft_status.wait_for(is_news).map(|result| result.is_err()) => if is_closed { return },
             _ = clock_report.changed() => {}
             () = tokio::time::sleep(REFRESH_INTERVAL) => {}
         }
@@ -61,17 +68,49 @@ fn same_leader_and_members(first: &RaftStatus, other: &RaftStatus) -> bool {
         && first.members.keys().eq(other.members.keys())
 }
 
+/// Whether everything that [`Cluster::topology`](super::Cluster::topology) reports is the same.
+fn same_topology(first: &RaftStatus, other: &RaftStatus) -> bool {
+    let mut members = first.members.values().zip(other.members.values());
+    same_leader_and_members(first, other)
+        && (first.term, &first.halted, first.reverted) == (other.term, &other.halted, other.reverted)
+        && members.all(|(first, other)| first.voter == other.voter && first.record == other.record)
+}
+
+/// Whether at most the time since each member's last response differs.
+fn same_except_heartbeats(first: &RaftStatus, other: &RaftStatus) -> bool {
+    let without_heartbeats = |status: &RaftStatus| {
+        let mut status = status.clone();
+        for member in status.members.values_mut() {
+            member.last_acknowledged_ms = None;
+        }
+        status
+    };
+    without_heartbeats(first) == without_heartbeats(other)
+}
+
 /// Publishes a halt immediately, even if [`run`] has failed. The process waits for this in order to exit.
 pub(super) async fn publish_halt(node: Arc<Inner>) {
     let mut raft_status = node.raft.status();
     let halt_status = raft_status.wait_for(|raft| raft.halted.is_some()).await;
     if let Ok(raft) = halt_status.map(|raft| raft.clone()) {
-        node.status.send_modify(|status| status.raft = raft);
+        node.status.send_modify(|status| status.raft = raft.clone());
+        node.publish_topology(&raft);
     }
     std::future::pending().await
 }
 
 impl Inner {
+    /// Call it after publishing the status, so that a woken subscriber finds the change there too.
+    fn publish_topology(&self, raft: &RaftStatus) {
+        self.topology.send_if_modified(|before| {
+            let has_changed = !same_topology(before, raft);
+            if has_changed {
+                before.clone_from(raft);
+            }
+            has_changed
+        });
+    }
+
     /// Computes the current status.
     pub(super) fn current_status(&self, mut raft: RaftStatus) -> io::Result<ClusterStatus> {
         let view = self.store.view();
@@ -115,5 +154,63 @@ fn last_digest(view: &StateView) -> io::Result<Option<(u64, [u8; 32])>> {
         Some(digest) => Ok(Some((index, digest))),
         // The state may have come from a snapshot.
         None => Ok(view.kept_digests()?.pop()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_raft::{
+        identity::{NodeRecord, RaftId},
+        node::Member,
+    };
+
+    fn status(change: fn(&mut RaftStatus, &mut Member)) -> RaftStatus {
+        let mut status = RaftStatus::default();
+        let mut member = Member {
+            record: NodeRecord {
+                name: "a".to_owned(),
+                address: "127.0.0.1:1".to_owned(),
+            },
+            voter: true,
+            matched_index: None,
+            last_acknowledged_ms: None,
+        };
+        change(&mut status, &mut member);
+        status.members.insert(RaftId(1), member);
+        status
+    }
+
+    #[test]
+    fn heartbeats_and_log_growth_do_not_change_the_topology() {
+        let before = status(|_, _| {});
+        let compare = |now: RaftStatus| {
+            (
+                same_except_heartbeats(&before, &now),
+                same_topology(&before, &now),
+            )
+        };
+        assert_eq!(
+            compare(status(|_, member| member.last_acknowledged_ms = Some(7))),
+            (true, true)
+        );
+        assert_eq!(
+            compare(status(|_, member| member.matched_index = Some(7))),
+            (false, true)
+        );
+        assert_eq!(
+            compare(status(|raft, _| raft.applied_index = Some(7))),
+            (false, true)
+        );
+        assert_eq!(compare(status(|raft, _| raft.term = 7)), (false, false));
+        assert_eq!(
+            compare(status(|raft, _| raft.leader = Some(RaftId(1)))),
+            (false, false)
+        );
+        assert_eq!(
+            compare(status(|raft, _| raft.halted = Some(String::new()))),
+            (false, false)
+        );
+        assert_eq!(compare(status(|_, member| member.voter = false)), (false, false));
     }
 }

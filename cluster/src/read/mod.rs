@@ -67,6 +67,8 @@ pub(crate) struct ReadIndex {
 struct Confirmation {
     read_index: ReadIndex,
     request_time: ClockReading,
+    /// The same moment on the timers' clock.
+    requested_at: Instant,
 }
 
 /// The dependencies of a confirmation round. Cheap to clone.
@@ -111,11 +113,12 @@ impl Barriers {
                 (confirmations.clone(), shared_rounds.clone(), keep.clone());
             async move {
                 // Read the clocks before sending the request: the state will be at least this fresh.
-                let request_time = confirmations.clocks.read_both();
+                let (request_time, requested_at) = (confirmations.clocks.read_both(), Instant::now());
                 let read_index = confirmations.request_read_index(&shared_rounds).await?;
                 let confirmation = Confirmation {
                     read_index,
                     request_time,
+                    requested_at,
                 };
                 *keep.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmation);
                 Some(confirmation)
@@ -178,13 +181,14 @@ impl Barriers {
         self.latest().map(|confirmation| self.age(&confirmation))
     }
 
-    /// Confirms periodically, so that polls find a fresh confirmation and the status shows whether a quorum
-    /// responds. Never returns.
+    /// Confirms whenever nothing else has for half the bound, so that polls find a fresh confirmation and the
+    /// status shows whether a quorum responds. Never returns.
     pub(crate) async fn keep_fresh(&self) {
         loop {
             let start = Instant::now();
             let _ = self.node_rounds.next().await;
-            tokio::time::sleep_until(start + self.bound / 2).await;
+            let last_confirmed = || self.latest().map(|confirmation| confirmation.requested_at);
+            wait_for_gap(start, self.bound / 2, last_confirmed).await;
         }
     }
 
@@ -294,6 +298,17 @@ impl ReadIndexSource {
     }
 }
 
+/// Waits until `gap` has passed since both `start` and the last event.
+async fn wait_for_gap(mut start: Instant, gap: Duration, last_event: impl Fn() -> Option<Instant>) {
+    loop {
+        tokio::time::sleep_until(start + gap).await;
+        match last_event() {
+            Some(event) if event > start => start = event,
+            _ => return,
+        }
+    }
+}
+
 fn round_timeout(farthest: Duration) -> Duration {
     ROUND_TIMEOUT.max(farthest * ROUND_TRIPS)
 }
@@ -301,6 +316,19 @@ fn round_timeout(farthest: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn another_confirmation_postpones_the_periodic_one() {
+        let gap = Duration::from_secs(1);
+        for (confirmed_after, due_after) in [(None, gap), (Some(gap / 4), gap + gap / 4)] {
+            let start = Instant::now();
+            wait_for_gap(start, gap, || {
+                confirmed_after.map(|delay: Duration| start + delay)
+            })
+            .await;
+            assert_eq!(start.elapsed(), due_after);
+        }
+    }
 
     #[test]
     fn the_round_timeout_grows_with_the_round_trip_time() {

@@ -14,7 +14,7 @@ use conclave_service::{
 };
 use futures::{FutureExt, Stream, future::BoxFuture, stream};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 const LOG_TARGET: &str = "conclave::api::vault::mount_jobs";
 
@@ -36,12 +36,20 @@ pub struct MountRun {
     pub address: MountAddress,
     /// The state time, less how long this node leaves work to the leader.
     due_until_ms: u64,
+    /// The state time at this run's read barrier, and when that returned.
+    barrier_time: (u64, Instant),
 }
 
 impl MountRun {
     /// Whether this node should now do work that is due at this state time.
     pub fn is_due(&self, due_ms: u64) -> bool {
         due_ms <= self.due_until_ms
+    }
+
+    /// The current state time. It needs no read barrier, because each run starts with one.
+    pub fn now_ms(&self) -> u64 {
+        let (time_ms, returned_at) = self.barrier_time;
+        time_ms.saturating_add(u64::try_from(returned_at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 }
 
@@ -100,6 +108,7 @@ impl MountJobRunner {
         let app = &self.app;
         let barrier = app.cluster.read_barrier(app.deadline()).await;
         let now_ms = barrier.map_err(OperationError::from)?.now_ms();
+        let barrier_time = (now_ms, Instant::now());
         let namespace = located_mount.namespace.path.as_str();
         let target =
             Arc::new(RequestTarget::resolve(app, self.backends, namespace, &located_mount.path).await?);
@@ -113,6 +122,7 @@ impl MountJobRunner {
             caller: MountUnchanged::require(&app.mounts, target.clone(), target.preconditions.clone(), node),
             address,
             due_until_ms: now_ms.saturating_sub(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
+            barrier_time,
         };
         (self.job.run)(&run).await
     }

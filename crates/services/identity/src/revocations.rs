@@ -309,7 +309,8 @@ async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::
             Some(_) => sleep(BATCH_DELAY).await,
             None => {
                 let (barrier_start, now) = (revocations.cluster.read_clocks(), Instant::now());
-                confirm_at = now + revocations.bound / 2;
+                // The node confirms its state after half the bound, unless another barrier has. So one round serves both.
+                confirm_at = now + revocations.bound * 9 / 20;
                 let barrier = revocations.cluster.read_barrier(now + revocations.bound).await;
                 current_as_of = barrier.is_ok().then_some(barrier_start);
             }
@@ -323,26 +324,25 @@ async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        let reload_task = tokio::task::spawn_blocking(move || {
-            let read = pending.reload_if_affected(
-                |secrets| affect_revocations(&revocations.cluster.view(), secrets),
-                || revocations.reload(),
-            );
-            let is_current = read.is_ok() && current_as_of.is_some();
-            if is_current {
-                revocations.current_as_of.send_replace(current_as_of);
-            }
-            if let Err(error) = read {
-                tracing::error!(target: LOG_TARGET, %error, "the revoked certificates cannot be read");
-            }
-            (pending, is_current)
-        });
-        let is_current;
-        (pending, is_current) = match reload_task.await {
-            Ok(outcome) => outcome,
-            Err(error) => return resume_panic(error),
-        };
-        if is_current {
+        if !pending.is_empty() {
+            let revocations = revocations.clone();
+            let reload_task = tokio::task::spawn_blocking(move || {
+                let read = pending.reload_if_affected(
+                    |secrets| affect_revocations(&revocations.cluster.view(), secrets),
+                    || revocations.reload(),
+                );
+                if let Err(error) = read {
+                    tracing::error!(target: LOG_TARGET, %error, "the revoked certificates cannot be read");
+                }
+                pending
+            });
+            pending = match reload_task.await {
+                Ok(pending) => pending,
+                Err(error) => return resume_panic(error),
+            };
+        }
+        if pending.is_empty() && current_as_of.is_some() {
+            revocations.current_as_of.send_replace(current_as_of);
             record_success();
         }
     }
@@ -358,6 +358,10 @@ struct PendingChanges {
 }
 
 impl PendingChanges {
+    fn is_empty(&self) -> bool {
+        self.secrets.is_empty() && !self.is_unclear
+    }
+
     /// Reloads the revocations if a pending change may affect them.
     fn reload_if_affected(
         &mut self,
@@ -454,6 +458,7 @@ mod tests {
                 || Err(fails()),
             );
             assert!(failed.is_err());
+            assert!(!unread.is_empty(), "the list must not count as current");
             // No further change was reported.
             assert!(unread.reload_if_affected(|_| Ok(false), || Err(fails())).is_err());
             let mut times = 0;

@@ -456,16 +456,15 @@ pub fn set_secrets_without_path(project: impl std::fmt::Display, region: &str, s
 
 /// Counts elections and leader changes until the node stops.
 pub async fn follow_elections(cluster: conclave_cluster::node::Cluster) {
-    let mut status = cluster.status();
+    let mut topology = cluster.topology();
     let (mut term, mut leader) = {
-        let raft = &status.borrow().raft;
+        let raft = topology.borrow();
         (raft.term, raft.leader)
     };
-    while let Ok(new_status) = status
-        .wait_for(|status| (status.raft.term, status.raft.leader) != (term, leader))
+    while let Ok(raft) = topology
+        .wait_for(|raft| (raft.term, raft.leader) != (term, leader))
         .await
     {
-        let raft = &new_status.raft;
         // The first term comes from storage, not from an election.
         if term > 0 {
             counter!(ELECTIONS).increment(raft.term.saturating_sub(term));

@@ -12,7 +12,7 @@ use super::{
     root,
     slot::Slot,
     static_rotation, verification,
-    worker::{Trigger, Worker, now_ms, stores_new_fields},
+    worker::{Trigger, Worker, stores_new_fields},
 };
 use crate::{connections::Connection, scope::Scope};
 use conclave_cluster::command::Precondition;
@@ -104,7 +104,7 @@ async fn visit(run: &MountRun) -> Result<(), VaultError> {
     let mut watch = watch.lock().await;
     let round = Round {
         scope,
-        now_ms: now_ms(scope).await?,
+        now_ms: run.now_ms(),
         is_leader: JobOwner::is_leader(&*run.app.mounts),
     };
     run.app.mount_states.get::<ReadChecks>(scope.mount).forget_old();
