@@ -190,6 +190,16 @@ func TestKeyringWithUnreadableVersions(t *testing.T) {
 	}
 }
 
+// The Rust test has deleted the active version of one secret, and destroyed the only version of the other.
+func TestKeyringWithoutActiveVersion(t *testing.T) {
+	c := client(t)
+	mustInfo(t, c, "active-deleted", 0, 0, 1)
+	for _, name := range []string{"active-deleted", "all-destroyed"} {
+		_, err := c.GetKeyring(t.Context(), name)
+		mustBe(t, err, api.ErrNotFound)
+	}
+}
+
 // Each version of this secret can be read once, and the Rust test has read the first.
 func TestKeyringWithReadLimits(t *testing.T) {
 	ctx, c := t.Context(), client(t)

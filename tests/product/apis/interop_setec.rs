@@ -4,6 +4,7 @@ use conclave_testkit::{
     TestCluster,
     go::{GoModule, version_in},
     scaleway::{Scaleway, id},
+    vault::Vault,
 };
 use serde_json::json;
 
@@ -27,6 +28,18 @@ async fn the_upstream_client_works() {
                 .expect(200),
             _ => scaleway.delete(&version).await.expect(204),
         };
+    }
+    let root = Vault::root(&cluster);
+    for (name, count, method) in [
+        ("active-deleted", 2_u32, "delete"),
+        ("all-destroyed", 1, "destroy"),
+    ] {
+        for number in 1..=count {
+            root.put(name, json!({"number": number.to_string()})).await;
+        }
+        root.post(&format!("secret/{method}/{name}"), json!({"versions": [count]}))
+            .await
+            .expect(204);
     }
     // Only the Go client's `info` leaves out a disabled version.
     let info = cluster.client().info("disabled").await.expect("its metadata");

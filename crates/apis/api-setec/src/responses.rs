@@ -30,14 +30,18 @@ pub(super) fn info(info: &SecretInfo) -> ApiResponse {
 
 /// A secret's metadata for the Go client, whose keyring reads every listed version and fails if one is unreadable.
 ///
-/// A disabled active version stays listed: a keyring without it would panic in `Active`, which is worse than that error.
+/// `ActiveVersion` is always listed: a keyring without it would panic in `Active`, which is worse than that error. That includes 0,
+/// which `get` reads as the active version and so does not find. It comes first, so that no read limit is used up.
 pub(super) fn keyring_info(info: &SecretInfo) -> ApiResponse {
     let versions = info
         .versions
         .iter()
         .filter(|view| view.state == VersionState::Enabled || info.active == Some(view.version))
         .map(|view| view.version);
-    let view = to_info(info.name.name.as_str(), versions, info.active);
+    let mut view = to_info(info.name.name.as_str(), versions, info.active);
+    if info.active.is_none() {
+        view.versions.insert(0, 0);
+    }
     ApiResponse::json(StatusCode::OK, &view)
 }
 
@@ -161,6 +165,10 @@ mod tests {
         assert_eq!(
             text(&keyring_info(&secret(&states, Some(4)))),
             r#"{"Name":"a\"<é","Versions":[1,4],"ActiveVersion":4}"#
+        );
+        assert_eq!(
+            text(&keyring_info(&secret(&states, None))),
+            r#"{"Name":"a\"<é","Versions":[0,1],"ActiveVersion":0}"#
         );
     }
 
