@@ -334,6 +334,14 @@ pub(crate) fn unknown_mount(text: &str) -> OperationError {
     invalid("mount", format!("no current or deleted mount matches {text:?}"))
 }
 
+/// The error for a namespace that never existed.
+pub(crate) fn unknown_namespace(text: &str) -> OperationError {
+    invalid(
+        "namespace",
+        format!("no current or deleted namespace matches {text:?}"),
+    )
+}
+
 /// The paths of the current and deleted namespaces that match.
 fn find_namespaces(
     text: &str,
@@ -355,10 +363,7 @@ fn find_namespaces(
         .cloned()
         .collect();
     if namespaces.is_empty() {
-        return Err(invalid(
-            "namespace",
-            format!("no current or deleted namespace matches {text:?}"),
-        ));
+        return Err(unknown_namespace(text));
     }
     Ok(namespaces)
 }

@@ -1,6 +1,11 @@
 //! A selection for an open stream. It is resolved again when mounts, namespaces or entities change.
 
-use crate::{AuditSearch, Selector, caller::ENTITY, location::unknown_mount};
+use crate::{
+    AuditSearch, Selector,
+    caller::ENTITY,
+    invalid,
+    location::{unknown_mount, unknown_namespace},
+};
 use conclave_audit::AuditEntry;
 use conclave_cluster::model::Action;
 use conclave_proto::audit_search::AuditSelection;
@@ -59,13 +64,24 @@ impl AuditSearch {
         }
         let mut selector = self.resolve(&selection, deadline).await;
         // Without `audit`, a mount in which the caller has no permission looks like one that does not exist.
-        let location = selection.mount.as_deref().or(selection.namespace.as_deref());
-        if let Some(text) = location.filter(|_| !caller.grants.allows_cluster(Right::Audit)) {
+        let unknown_location = match (selection.mount.as_deref(), selection.namespace.as_deref()) {
+            (Some(mount), Some(namespace)) => Some(invalid(
+                "namespace and mount",
+                format!(
+                    "no current or deleted mount matches {mount:?} in a namespace that matches {namespace:?}"
+                ),
+            )),
+            (Some(mount), None) => Some(unknown_mount(mount)),
+            (None, namespace) => namespace.map(unknown_namespace),
+        };
+        if let Some(unknown_location) =
+            unknown_location.filter(|_| !caller.grants.allows_cluster(Right::Audit))
+        {
             let is_visible =
                 |store: &StorePath| caller.grants.reach_into(store) || token_stores.contains(store);
             selector = match selector {
                 Ok(selector) if selector.stores().into_iter().flatten().any(is_visible) => Ok(selector),
-                Ok(_) | Err(OperationError::Invalid(_)) => Err(unknown_mount(text)),
+                Ok(_) | Err(OperationError::Invalid(_)) => Err(unknown_location),
                 Err(error) => Err(error),
             };
         }

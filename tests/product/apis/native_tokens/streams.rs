@@ -169,6 +169,15 @@ async fn a_token_selects_only_the_mounts_in_which_it_has_a_capability() {
         let error = bearer.call(&route, &Value::Null).await.expect(400).text();
         assert!(error.contains("no current or deleted mount matches"), "{error}");
     }
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    for namespace in ["eu", "absent"] {
+        let route = format!("events/stream?namespace={namespace}");
+        let error = bearer.call(&route, &Value::Null).await.expect(400).text();
+        assert!(
+            error.contains("no current or deleted namespace matches"),
+            "{error}"
+        );
+    }
 }
 
 #[tokio::test]
