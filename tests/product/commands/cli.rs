@@ -487,6 +487,7 @@ async fn a_full_audit_log_blocks_reads_with_refuse_disclosures() {
     assert_eq!(refused.headers["retry-after"], "30");
     let body = String::from_utf8_lossy(&refused.body);
     assert!(body.contains("audit log is full"), "{body}");
+    assert!(!body.contains("archive"), "{body}");
     eventually("the status shows why", TIMEOUT, async || {
         let status = cluster.status(0).await.ok_or("the node does not respond")?;
         let is_full = status.audit_bytes >= 65_536 && status.audit_full_in_ms == Some(0);

@@ -639,10 +639,7 @@ async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
     .await;
     let error = client.get("a", None).await.err().map(|error| error.to_string());
     let error = error.expect("reads are rejected");
-    assert!(
-        error.contains("pruning is paused") && error.contains("`conclave audit archive`"),
-        "{error}"
-    );
+    assert!(error.contains("`conclave status` shows the cause"), "{error}");
 }
 
 /// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and

@@ -88,8 +88,7 @@ pub enum OperationError {
     Changing,
     /// Secret reads are rejected while the audit log is at its limit.
     #[error(
-        "the audit log is full; `conclave audit limit` raises its limit. With prune-archived, pruning is paused until \
-         archiving succeeds: repair the archive, or run `conclave audit archive`"
+        "the audit log is full; `conclave audit limit` raises its limit, and `conclave status` shows the cause"
     )]
     AuditFull,
     /// This node is sealed.
