@@ -1,4 +1,5 @@
-//! Retention settings: what happens when the audit log reaches its size limit, and when a version expires.
+//! Retention settings: what happens when the audit log reaches its size limit, and when a version expires. Also the
+//! tolerance for the cluster's time.
 //!
 //! They have a crate of their own because both the client and the state machine need them, and neither may depend on the other.
 //!
@@ -8,6 +9,9 @@
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
+
+/// A larger difference between the cluster's time and its hosts' is reported. Certificates are backdated by this much.
+pub const TIME_ERROR_MAX_MS: u64 = 30_000;
 
 /// What happens when the audit log reaches its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A larger difference between the cluster's time and its hosts' is reported. Certificates are backdated by this much.
-pub const TIME_ERROR_MAX_MS: u64 = 30_000;
+pub use conclave_audit_retention::TIME_ERROR_MAX_MS;
 
 /// How the cluster's time compares with the median of the voters' clocks.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]

@@ -3,13 +3,11 @@
 use super::{
     AUDIT_TREE_KEY, AuditFilter, AuditTreeMeta, CALENDAR_KEY, Rows, StateView, Table, database::Database,
 };
-use crate::model::{Calendar, CalendarChange};
+use crate::model::{Calendar, CalendarChange, TIME_ERROR_MAX_MS};
 use std::io;
 
 /// The maximum number of steps in the search for a pause in the audit log.
 const SEARCH_STEPS_MAX: usize = 512;
-/// The most of an error that is attributed to drift. More may come from an earlier, smaller jump.
-const DRIFT_MAX_MS: i64 = 30_000;
 
 impl StateView {
     /// All changes of the calendar, oldest first. Their number is its revision.
@@ -37,7 +35,9 @@ impl StateView {
             .corrections()
             .last()
             .map_or(0, |correction| correction.from_ms);
-        let Ok(pause_ms) = u64::try_from(ahead_ms - (ahead_ms / 10).min(DRIFT_MAX_MS)) else {
+        // Only this much of the error is attributed to drift. More may come from an earlier, smaller jump.
+        let drift_ms = (ahead_ms / 10).min(TIME_ERROR_MAX_MS as i64);
+        let Ok(pause_ms) = u64::try_from(ahead_ms - drift_ms) else {
             return Ok(start_ms);
         };
         let mut time_ms = match start_ms.max(tree.gone_until_ms) {

@@ -14,6 +14,7 @@ mod version;
 pub use audit_record::{Action, AuditKey, AuditRecord, AuditStub, OutcomeKind};
 pub use calendar::{Calendar, CalendarChange, TimeCorrection};
 pub use ciphertext::{Ciphertext, ValueDigest};
+pub use conclave_audit_retention::TIME_ERROR_MAX_MS;
 pub use history::{HistoryLimits, HistoryNote, HistoryRecord, HistoryTag, SecretChange, SecretChangeKind};
 pub use identifiers::{LeaseId, NameHmac, NameKey, ProposalId, SecretId, ValueId, Version};
 pub use lease::{LeaseRecord, LeaseState};
