@@ -182,7 +182,7 @@ def find_gaps(head, logs, origin, entries):
         first, last = max(misdated - offset, 0), start - offset - min(ahead, 0)
         shifts = (0, max(ahead, 0)) if "until_ms" in head else (0,)
         if not (since <= first and last < until) and any(since <= last + shift and first + shift < until for shift in shifts):
-            gaps.append(f"the cluster's time was wrong, so records that were logged from {first} to {last} may be misdated")
+            gaps.append(f"the cluster's time was wrong, so records that were logged from {first or 'the start of the log'} to {last} may be misdated")
     now, last = wall_time() * 1000, max((date_of(corrections, time) for _, time in entries), default=0)
     if since <= now and until <= last and last > now + 30_000:
         gaps.append("the entry after the period is dated in the future, so records that were logged in the period may be dated after it")

@@ -34,6 +34,9 @@ interface ExportPlan {
 export const isPartial = ({ identity, principal, auth_mount, api }: Selection): boolean =>
   Boolean(identity || principal || auth_mount || api);
 
+/** Whether a gap says that the cluster's time is still ahead. That of a correction has an end. */
+const isUncorrected = ({ kind, until_ms }: Gap): boolean => kind === "misdated" && until_ms === undefined;
+
 /** One export. It fails instead of producing a truncated file. */
 export class AuditExport {
   readonly parts: Blob[] = [];
@@ -45,7 +48,7 @@ export class AuditExport {
   /** For a bundle that is not built from a search: what it cannot know, other than pruning. */
   gaps: Gap[] = [];
   readonly notices: string[] = [];
-  readonly #selection: Selection;
+  #selection: Selection;
   readonly #signal: AbortSignal;
   readonly #onProgress: (entryCount: number) => void;
   #bytes = 0;
@@ -64,6 +67,7 @@ export class AuditExport {
   }
 
   async writeBundle(): Promise<void> {
+    await this.#extendPeriod();
     const { secret, mount, namespace } = this.#selection;
     if (!isPartial(this.#selection) && (secret || mount || namespace)) return this.#writeSecrets();
     const signed = await this.#post<SignedCheckpoint>("audit/checkpoint", {});
@@ -72,6 +76,19 @@ export class AuditExport {
     const { coverage } = await this.#post<SearchPage>("audit/search", { selection: this.#selection, limit: 1 });
     this.gaps = otherGaps(coverage);
     return this.#writeComplete(signed, header);
+  }
+
+  /** Removes the period's end if entries of it may be dated later, which a bundle could not show to a verifier. */
+  async #extendPeriod(): Promise<void> {
+    const { until_ms, ...withoutEnd } = this.#selection;
+    if (until_ms === undefined) return;
+    const selection = { since_ms: withoutEnd.since_ms, until_ms };
+    const { coverage } = await this.#post<SearchPage>("audit/search", { selection, limit: 1 });
+    if (!otherGaps(coverage).some(isUncorrected)) return;
+    this.#selection = withoutEnd;
+    this.notices.push(
+      "The cluster's time is ahead of its hosts' clocks, so the bundle continues past the period to include the entries that are dated late.",
+    );
   }
 
   /** One bundle per secret, under one checkpoint. */
@@ -157,6 +174,12 @@ export class AuditExport {
       omitted += entries.filter(isEarlier).length - records.filter(isEarlier).length;
     }
     this.#writeJson([{ records: this.entryCount }]);
+    // Without an end, the search stops at the checkpoint, and no entry in that is dated later.
+    const gap = this.coverage?.gaps?.find(isUncorrected);
+    if (this.coverage && gap && this.#selection.until_ms === undefined) {
+      this.coverage.gaps = this.coverage.gaps?.filter(({ text }) => text !== gap.text);
+      this.coverage.notices = this.coverage.notices.filter((notice) => notice !== gap.text);
+    }
     if (omitted > 0)
       this.notices.push(`${formatNumber(omitted)} matching entries are left out: the log has no proofs for them.`);
   }

@@ -242,6 +242,7 @@ fn restore_gap(
     let (tree, calendar) = (log.view.audit_tree()?, log.view.calendar());
     let retained_ms = last_retained_ms(&log.view, restore)?.filter(|_| !has_earlier);
     let since_ms = retained_ms.map(|retained_ms| period.earliest_date_ms(retained_ms));
+    let since_ms = since_ms.filter(|&since_ms| since_ms > 0);
     let restored_ms = log.view.restored_ms(restore)?;
     let until_ms = calendar.ordered_date_ms(restored_ms).max(since_ms.unwrap_or(0));
     let mut note = None;

@@ -34,17 +34,27 @@ pub(super) fn misdated_gaps(
         if since_ms.unwrap_or(0) <= first_ms && until_ms.is_none_or(|until_ms| until_ms > last_ms) {
             continue;
         }
-        let (first, last) = (format_time_ms(first_ms), format_time_ms(last_ms));
+        // After several jumps the start is unknown.
+        let has_start = first_ms > 0;
+        let (first, advice) = match has_start {
+            true => (format_time_ms(first_ms), "extend the period beyond both times"),
+            false => (
+                "the start of the log".to_owned(),
+                "leave out the period's start and end it after that time",
+            ),
+        };
+        let last = format_time_ms(last_ms);
         let error = format_period_ms(correction.ahead_ms.unsigned_abs());
         let direction = if behind_ms > 0 { "early" } else { "late" };
         let text = format!(
             "the cluster's time was wrong, so entries that were logged from {first} to {last} may be dated about \
-             {error} {direction}; extend the period beyond both times to see them all"
+             {error} {direction}; {advice} to see them all"
         );
         let shifted_gap = |shift_ms: i64| {
             let [since_ms, until_ms] =
                 [first_ms, last_ms].map(|time_ms| time_ms.saturating_add_signed(shift_ms));
-            AuditGap::new(GapKind::Misdated, text.clone()).during(Some(since_ms), Some(until_ms))
+            AuditGap::new(GapKind::Misdated, text.clone())
+                .during(has_start.then_some(since_ms), Some(until_ms))
         };
         // A period without an end means "until now", and is no search for a wrong date.
         let wrong_dates = until_ms.map(|_| shifted_gap(correction.ahead_ms.max(0)));

@@ -55,14 +55,14 @@ impl<'v> SearchedPeriod<'v> {
         gap.overlaps(self.since_ms, self.until_ms)
     }
 
-    /// The earliest real time of an event, for the start of a gap.
+    /// The earliest real time of an event, for the start of a gap. 0: the start of the log.
     pub fn earliest_date_ms(&self, state_ms: u64) -> u64 {
         let date_ms = self.view.calendar().earliest_date_ms(state_ms);
         let uncorrected = self.uncorrected.filter(|time| time.from_ms <= state_ms);
         uncorrected.map_or(date_ms, |time| time.first_date_ms.min(date_ms))
     }
 
-    /// The gaps of the kind `misdated`.
+    /// The gaps of the kind `misdated`. Only that of an uncorrected time has no end, and exports rely on this.
     pub fn misdated_gaps(&self) -> Vec<AuditGap> {
         let calendar = self.view.calendar();
         let (cluster_ms, wall_ms) = (
@@ -73,14 +73,19 @@ impl<'v> SearchedPeriod<'v> {
         let is_future = self.since_ms > Some(cluster_ms.max(wall_ms));
         let until_ms = self.until_ms.or(is_future.then_some(u64::MAX));
         let mut gaps = misdated_gaps(calendar, self.since_ms, until_ms);
-        let uncorrected_gap = self.uncorrected.filter(|_| self.has_later_entries).map(|time| {
-            let (first, error) = (format_time_ms(time.first_date_ms), format_period_ms(time.ahead_ms));
+        let uncorrected = self.uncorrected.filter(|time| {
+            let real_now_ms = cluster_ms.saturating_sub(time.ahead_ms).max(wall_ms);
+            self.has_later_entries && self.since_ms <= Some(real_now_ms)
+        });
+        let uncorrected_gap = uncorrected.map(|time| {
+            let since_ms = Some(time.first_date_ms).filter(|&date_ms| date_ms > 0);
+            let first = since_ms.map_or_else(|| "the start of the log".to_owned(), format_time_ms);
+            let error = format_period_ms(time.ahead_ms);
             let text = format!(
                 "the cluster's time is ahead of its hosts' clocks, so entries that were logged since {first} may be dated \
                  about {error} late; leave out the period's end to see them, and run `conclave cluster correct-time`"
             );
-            let last_ms = cluster_ms.saturating_sub(time.ahead_ms).max(wall_ms);
-            AuditGap::new(GapKind::Misdated, text).during(Some(time.first_date_ms), Some(last_ms))
+            AuditGap::new(GapKind::Misdated, text).during(since_ms, None)
         });
         gaps.extend(uncorrected_gap.filter(|gap| self.overlaps(gap)));
         gaps

@@ -193,7 +193,7 @@ async fn after_a_correction_entries_are_dated_right_and_misdated_ones_are_found_
         assert_period_suits_release_0_4(&file(&cluster, "bundle"));
     }
     // Such a bundle begins early, among the misdated entries.
-    export_like_release_0_4(&cluster, after_ms).await;
+    export_like_release_0_4(&cluster, after_ms, None).await;
     Verdicts::of_last_bundle(&cluster, String::new()).assert_verifiers_gap("time was wrong", true);
 }
 
@@ -269,7 +269,7 @@ async fn a_restore_while_the_time_is_ahead_is_a_gap_of_the_real_period_that_it_l
     for gap in ["time is ahead", "cluster was restored"] {
         assert!(verdicts.export.contains(gap), "{}", verdicts.export);
     }
-    verdicts.assert_verifiers_gap("dated in the future", true);
+    verdicts.assert_verifiers_gap("restored", true);
     cluster.succeed(&["cluster", "correct-time", "--yes"]);
 
     for command in [&["audit", "list"][..], &["history"]] {
@@ -294,13 +294,63 @@ async fn a_smaller_jump_before_a_large_one_is_a_gap_too() {
     let period = json!({"since_ms": since_ms, "until_ms": Timestamp::now().as_millisecond() + 1});
     cluster.advance_clock_s(86_400).await;
     cluster.set_clock_back_s(90_000).await;
-    assert!(search(&cluster, period.clone()).await.has_gap(GapKind::Misdated));
+    let uncorrected = search(&cluster, period.clone()).await;
     cluster.succeed(&["cluster", "correct-time", "--yes"]);
-    assert!(search(&cluster, period).await.has_gap(GapKind::Misdated));
+    for result in [uncorrected, search(&cluster, period).await] {
+        let has_gap = result.coverage.gaps.iter().any(|gap| {
+            gap.kind == GapKind::Misdated
+                && gap.since_ms.is_none()
+                && gap.text.contains("the start of the log")
+        });
+        assert!(has_gap, "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn before_a_correction_an_export_has_the_entries_that_are_dated_after_its_period() {
+    let (mut cluster, _) = start().await;
+    cluster.client().put("before", b"x").await.expect("a put");
+    cluster.advance_clock_s(86_400).await;
+    cluster.set_clock_back_s(86_400).await;
+    let now_ms = || Timestamp::now().as_millisecond().unsigned_abs();
+    let since_ms = now_ms();
+    cluster.client().put("misdated", b"x").await.expect("a put");
+    let until_ms = now_ms() + 1;
+    let [since, until] = [since_ms, until_ms].map(|time_ms| saturating_timestamp(time_ms).to_string());
+    let (period, path) = (["--since", &since, "--until", &until], file(&cluster, "bundle"));
+
+    for filter in [&[][..], &["--secret", "mis*"], &["--api", "setec"]] {
+        let _ = fs::remove_file(&path);
+        let text = printed(
+            &cluster,
+            &[&["audit", "export", "-o", &path][..], &period, filter].concat(),
+        );
+        assert!(
+            text.contains("continues past --until") && !text.contains("leave out"),
+            "{text}"
+        );
+        let bundle = fs::read_to_string(&path).expect("a bundle");
+        let lines: Vec<Value> = bundle
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("JSON"))
+            .collect();
+        assert!(
+            lines[0]["since_ms"] == since_ms && lines[0]["until_ms"].is_null(),
+            "{bundle}"
+        );
+        let is_late_put = |line: &Value| line["action"] == "put" && line["time_ms"].as_u64() > Some(until_ms);
+        assert!(lines.iter().any(is_late_put), "{bundle}");
+    }
+    Verdicts::of(&cluster, &period).assert_gap("dated in the future", false);
+    export_like_release_0_4(&cluster, since_ms, Some(until_ms)).await;
+    Verdicts::of_last_bundle(&cluster, String::new()).assert_verifiers_gap("dated in the future", true);
+
+    let text = Verdicts::of(&cluster, &["--until", "1h"]).export;
+    assert!(!text.contains("continues past"), "{text}");
 }
 
 /// That release knows no corrections, and requires one entry whose raw time is before the start.
-async fn export_like_release_0_4(cluster: &TestCluster, since_ms: u64) {
+async fn export_like_release_0_4(cluster: &TestCluster, since_ms: u64, until_ms: Option<u64>) {
     let client = cluster.client();
     let checkpoint = client
         .audit_checkpoint(&AuditCheckpointRequest::default())
@@ -309,12 +359,16 @@ async fn export_like_release_0_4(cluster: &TestCluster, since_ms: u64) {
     let request = AuditExportRequest {
         size: checkpoint.size,
         since_ms: Some(since_ms),
+        until_ms,
         ..AuditExportRequest::default()
     };
     let records = client.audit_export(&request).await.expect("a page").records;
     assert!(records[0].time_ms < since_ms && since_ms <= records[1].time_ms);
-    let header =
+    let mut header =
         json!({"conclave_audit_bundle": 1, "checkpoint": checkpoint.checkpoint, "since_ms": since_ms});
+    if let Some(until_ms) = until_ms {
+        header["until_ms"] = until_ms.into();
+    }
     let lines: Vec<String> = records.iter().map(|record| json!(record).to_string()).collect();
     let bundle = format!(
         "{header}\n{}\n{}\n",

@@ -25,6 +25,7 @@ pub(super) fn find(
     let mut add = |from_ms: Option<u64>, until_ms: u64, cause: &str, reason: &str| {
         let calendar = view.calendar();
         let from_ms = from_ms.map(|from_ms| period.earliest_date_ms(from_ms));
+        let from_ms = from_ms.filter(|&from_ms| from_ms > 0);
         if until_ms < selection.since_ms || from_ms >= Some(calendar.ordered_date_ms(selection.until_ms)) {
             return;
         }
@@ -99,7 +100,9 @@ pub(super) fn find(
     for gap in period.misdated_gaps() {
         gaps.push(HistoryGap {
             from_ms: gap.since_ms,
-            until_ms: gap.until_ms.unwrap_or(u64::MAX),
+            until_ms: gap
+                .until_ms
+                .unwrap_or_else(|| view.calendar().now_ms(view.time_ms())),
             cause: "misdated".to_owned(),
             message: gap.text,
         });

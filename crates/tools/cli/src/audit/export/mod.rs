@@ -12,12 +12,14 @@
 //! | `complete` | writes and checks a bundle that is proven complete |
 //! | `secrets` | the export of secrets and mounts |
 //! | `partial` | the export with a filter that cannot be proven |
-//! | `windows` | what a period lacks because reads and uses of keys are counted, or the cluster's time is ahead |
+//! | `windows` | what a period lacks because reads and uses of keys are counted |
+//! | `wrong_time` | extends the period while the cluster's time is ahead |
 
 mod complete;
 mod partial;
 mod secrets;
 mod windows;
+mod wrong_time;
 
 use super::{
     NOTE_BYTES_MAX,
@@ -105,10 +107,9 @@ const ATTEMPTS_MAX: usize = 5;
 
 impl Export {
     pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
-        let selections = self.selection.selections()?;
-        let selection = &selections[0];
-        check_actions_and_outcome(selection)?;
-        let is_partial = partial::is_required(selection);
+        let mut selections = self.selection.selections()?;
+        check_actions_and_outcome(&selections[0])?;
+        let is_partial = partial::is_required(&selections[0]);
         if is_partial && selections.len() > 1 {
             return Err(CliError::Usage(
                 "--secret can be repeated only with mount, action, outcome and time filters".to_owned(),
@@ -117,6 +118,8 @@ impl Export {
         let client = self.connection.client()?;
         let previous_size = self.previous.as_deref().map(size_of_checkpoint).transpose()?;
         self.replacement.ask_on_terminal(&self.output)?;
+        let extension_notice = wrong_time::extend_period(&client, &mut selections).await?;
+        let selection = &selections[0];
         for _ in 0..ATTEMPTS_MAX {
             let file = NewFile::begin(&self.output, 0o600)?.keeping_secrets(format);
             discard_on_signal(&file)?;
@@ -136,7 +139,7 @@ impl Export {
             } else {
                 let checkpoint = exporter.checkpoint(None).await?;
                 let header = exporter.header(&checkpoint)?;
-                exporter.note_search_gaps().await?;
+                exporter.note_windows().await?;
                 exporter.write_complete(file, header).await?
             };
             let Some(file) = bundle_file else {
@@ -149,6 +152,7 @@ impl Export {
             };
             file.finish()?;
             let mut summary = exporter.summary;
+            summary.notices.extend(extension_notice.map(str::to_owned));
             if selection.implies_default_mount() {
                 summary.notices.push(DEFAULT_MOUNT_NOTE.to_owned());
             }

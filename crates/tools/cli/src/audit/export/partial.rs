@@ -1,7 +1,7 @@
 //! Exports the entries that match a filter on their encrypted part. Each is proven authentic, but a verifier
 //! could check that none is missing only by reading all other entries too.
 
-use super::{Exporter, unverifiable};
+use super::{Exporter, unverifiable, wrong_time::is_uncorrected};
 use crate::{
     CliError,
     audit::{
@@ -92,6 +92,12 @@ impl Exporter<'_> {
             }
         }
         (self.summary.records, self.summary.partial) = (report.records, true);
+        // Without an end, the search stops at the checkpoint, and no entry in that is dated later.
+        let position = coverage.gaps.iter().position(is_uncorrected);
+        if let Some(position) = position.filter(|_| self.selection.until_ms.is_none()) {
+            let gap = coverage.gaps.remove(position);
+            coverage.notices.retain(|notice| *notice != gap.text);
+        }
         self.summary.gaps = other_gaps(&coverage);
         self.summary.notices = notices(coverage, omitted_count);
         Ok(file)

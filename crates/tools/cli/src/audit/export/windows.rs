@@ -1,5 +1,5 @@
 //! What the export of a period lacks because repeated reads and uses of keys are counted. A bundle cannot show it: the
-//! entry that opened a window is before the period. Nor can it show that the cluster's time is still ahead.
+//! entry that opened a window is before the period.
 
 use super::Exporter;
 use crate::{CliError, audit::pages::is_unknown_route};
@@ -22,10 +22,9 @@ pub(super) fn are_selected(selection: &AuditSelection) -> bool {
 }
 
 impl Exporter<'_> {
-    /// Adds what a search of the period says about windows that opened before it, and about entries that are dated after it.
-    pub(super) async fn note_search_gaps(&mut self) -> Result<(), CliError> {
-        let has_windows = self.selection.since_ms.is_some() && are_selected(self.selection);
-        if !has_windows && self.selection.until_ms.is_none() {
+    /// Adds what a search of the period says about windows that opened before it.
+    pub(super) async fn note_windows(&mut self) -> Result<(), CliError> {
+        if self.selection.since_ms.is_none() || !are_selected(self.selection) {
             return Ok(());
         }
         let mut request = AuditSearchRequest::new(self.selection.clone());
@@ -39,15 +38,9 @@ impl Exporter<'_> {
         let gaps = &coverage.gaps;
         coverage
             .notices
-            .retain(|notice| has_windows && gaps.iter().all(|gap| gap.text != *notice));
+            .retain(|notice| gaps.iter().all(|gap| gap.text != *notice));
         self.summary.notices.extend(coverage.notices);
-        // A bundle dates a restore by its entries, which a wrong time moves out of the period.
-        let is_misdated = coverage.gaps.iter().any(|gap| gap.kind == GapKind::Misdated);
-        coverage.gaps.retain(|gap| match gap.kind {
-            GapKind::Misdated | GapKind::Restore => is_misdated,
-            GapKind::Window => has_windows,
-            _ => false,
-        });
+        coverage.gaps.retain(|gap| gap.kind == GapKind::Window);
         self.summary.gaps.extend(coverage.gaps);
         Ok(())
     }
