@@ -16,23 +16,18 @@ use std::sync::Arc;
 pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartError> {
     let election_timeout = options.election_timeout.unwrap_or(NEAR_ELECTION_TIMEOUT);
     let election_ms = election_timeout.as_millis() as u64;
-    #[expect(
-        deprecated,
-        reason = "every option is set explicitly, including a deprecated one"
-    )]
     let config = Config {
         cluster_name: options.cluster_name.clone(),
         election_timeout_min: election_ms,
         election_timeout_max: election_ms * 2,
         // Six heartbeats per lease, so that one lost or late heartbeat causes no election.
         heartbeat_interval: (election_ms / 3).max(1),
-        // Never skip a heartbeat: reads rely on them, and they are cheap compared with an append.
+        // Never skip a heartbeat: its response reports the follower's disk space, and it is cheap compared with
+        // an append.
         heartbeat_min_interval: Some(0),
         // Applies to each step of a transfer (a chunk, or a progress report of the installation), not to the
         // whole.
         install_snapshot_timeout: 60_000,
-        // Unused by this version of openraft, which uses `install_snapshot_timeout`.
-        send_snapshot_timeout: 0,
         // The log reader limits an append in bytes; this only limits the number of entries.
         max_payload_entries: 4096,
         // Likewise for one write to the follower's log.
@@ -49,11 +44,13 @@ pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartErr
         purge_batch_size: 1,
         // Proposals are limited in bytes before they get here; these only limit their number.
         api_channel_size: Some(4096),
-        api_batch_capacity: 1024,
+        api_batch_capacity: Some(1024),
         // Take whatever is queued immediately, without waiting to fill a batch.
-        api_batch_linger_ms: 0,
+        api_batch_linger_ms: Some(0),
         notification_channel_size: Some(65_536),
         state_machine_channel_size: Some(1024),
+        // `transport::commit_gate` keeps that queue short.
+        enable_unbounded_state_machine_buffer: Some(false),
         // Only used with a feature that is off.
         log_stage_capacity: None,
         // Followers write while the leader syncs, so a commit takes one round trip.
@@ -61,6 +58,9 @@ pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartErr
         enable_tick: true,
         enable_heartbeat: true,
         enable_elect: true,
+        // A read is confirmed by a quorum, and waits for everything that was committed before it (rule 6).
+        enable_local_lease_read: Some(false),
+        enable_relaxed_read: Some(false),
         // A leader that removed itself steps down once its followers have had time to learn of it.
         removed_leader_step_down: StepDownPolicy::After(election_ms),
         // A leader without a quorum stays silent for this long, so that followers it still reaches elect a
@@ -69,7 +69,7 @@ pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartErr
         // A node that cannot win an election does not disrupt the cluster.
         enable_pre_vote: Some(true),
         // Unused: the transport supplies its own backoff, with jitter.
-        backoff: "20ms 40ms ...1s".to_owned(),
+        backoff: Some("20ms 40ms ...1s".to_owned()),
         // Contact the target of a leadership transfer immediately.
         reset_backoff_on_transfer_leader: Some(true),
         // A log that lost acknowledged entries is never refilled under the same Raft ID.
@@ -126,6 +126,8 @@ mod tests {
         };
         let config = raft_config(&options).unwrap();
         assert_eq!(config.enable_pre_vote, Some(true));
+        assert_eq!(config.enable_local_lease_read, Some(false));
+        assert_eq!(config.enable_relaxed_read, Some(false));
         assert_eq!(config.allow_log_reversion, Some(false));
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.quorum_loss_probe_interval, Some(600));

@@ -274,7 +274,7 @@ impl Core {
         self.peer_space.is_below_reserve(peer)
     }
 
-    /// When a member last responded to a heartbeat, even if that was after Raft's timeout.
+    /// When a member's last response to a heartbeat arrived.
     pub(crate) fn last_heard(&self, peer: RaftId) -> Option<Instant> {
         self.peer_space.last_heard(peer)
     }

@@ -232,8 +232,7 @@ pub(super) fn members(core: &Core, metrics: &Metrics) -> BTreeMap<RaftId, Member
                 last_acknowledged_ms: if is_local && metrics.heartbeat.is_some() {
                     Some(0)
                 } else {
-                    // Raft's timeout is sized for the voters, so a distant learner's response can arrive
-                    // after it.
+                    // Raft counts from when it sent the request, which is long ago for a distant learner.
                     let late = core.last_heard(RaftId(*raft_id)).filter(|_| heartbeat.is_some());
                     let heartbeat = heartbeat.copied().flatten();
                     let silence = heartbeat.map(|heartbeat| heartbeat.into_inner().really_elapsed());

@@ -148,6 +148,20 @@ impl OpenraftInstant for ScaledInstant {
             }
         })
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        Some(Self {
+            scaled_time: self.scaled_time.checked_add(duration)?,
+            read: self.read.checked_add(duration)?,
+        })
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        Some(Self {
+            scaled_time: self.scaled_time.checked_sub(duration)?,
+            read: self.read.checked_sub(duration)?,
+        })
+    }
 }
 
 impl PartialEq for ScaledInstant {

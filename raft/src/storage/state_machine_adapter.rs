@@ -40,8 +40,7 @@ use std::{
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
 /// A snapshot as openraft hands it around.
-pub type StoredSnapshot =
-    Snapshot<crate::types::CommittedLeaderId, u64, crate::identity::NodeRecord, SnapshotData>;
+pub type StoredSnapshot = Snapshot<crate::types::CommittedLeaderId, crate::types::Membership, SnapshotData>;
 
 /// What openraft applies entries to.
 pub struct StateMachineAdapter {

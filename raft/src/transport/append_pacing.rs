@@ -3,10 +3,6 @@
 //! When openraft has no entries to send, it yields appends that only carry the commit index. Each costs both
 //! nodes as much as an append with entries, which carries that too. So it is polled immediately if there are
 //! new entries, and otherwise only when every append has been answered.
-//!
-//! Linearizable reads rely on this. openraft credits a response to the latest append that ends at the same
-//! entry, and takes it as proof of leadership at the time of that append. An empty append ends where the
-//! previous one does, whose response may have been in flight for a long time.
 
 use crate::types::LogTypes;
 use openraft::raft::AppendEntriesRequest;

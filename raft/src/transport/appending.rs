@@ -80,7 +80,6 @@ impl AppendConnection {
 /// An append that awaits its response.
 struct InFlightAppend {
     sent_at: Instant,
-    has_entries: bool,
     bytes: usize,
     term: u64,
     committed: Option<LogPosition>,
@@ -237,13 +236,7 @@ where
                     }
                 }
                 Step::Answered(Some((response, received_at))) if response.session == connection.session => {
-                    // If the next append ends at the same entry, openraft would credit this response to it
-                    // too, and use it to confirm reads that started in between.
-                    let is_repeated = self.in_flight.get(1).is_some_and(|next| !next.has_entries);
-                    let outcome = self.handle_response(response, received_at);
-                    if !(is_repeated && matches!(outcome, Ok(Ok(_)))) {
-                        return Some(outcome);
-                    }
+                    return Some(self.handle_response(response, received_at));
                 }
                 Step::Answered(Some(_)) => {}
                 Step::Answered(None) => {
@@ -270,7 +263,6 @@ where
     async fn send(&mut self, mut request: AppendEntriesRequest<LogTypes>) -> io::Result<()> {
         let rest = split_off_excess(&mut request, self.appender.portion.bytes());
         self.rest = rest.filter(|_| !self.has_input_ended());
-        let has_entries = !request.entries.is_empty();
         let (mut append, body) = Append::of(request);
         append.draining = self.appender.transport.host.drains();
         let mut connection = self.connection.take().ok_or(io::ErrorKind::NotConnected)?;
@@ -279,7 +271,6 @@ where
         }
         let pending_append = InFlightAppend {
             sent_at: Instant::now(),
-            has_entries,
             bytes: body.iter().map(bytes::Bytes::len).sum(),
             term: append.vote.term,
             committed: append.committed,
@@ -450,10 +441,8 @@ mod tests {
         assert!(split_off_excess(&mut request(&[]), 50).is_none());
     }
 
-    /// openraft credits a response to every append that ends at the same entry, and reads rely on when those
-    /// were created.
     #[tokio::test]
-    async fn a_late_response_does_not_acknowledge_later_appends() {
+    async fn an_append_without_entries_waits_for_the_responses_or_a_new_entry() {
         let node = LoneNode::start().await;
         let target = Target {
             name: "b".into(),
@@ -500,8 +489,6 @@ mod tests {
         log_end.send_replace(7);
         assert!(outcome().is_none());
         assert_eq!(entries_received(), Some(0));
-        respond();
-        assert!(outcome().is_none(), "the first append's answer was passed on");
         respond();
         assert!(matches!(outcome(), Some(Some(Ok(Ok(Some(matched))))) if matched.index == 5));
     }

@@ -9,7 +9,7 @@ use futures::{StreamExt, stream::BoxStream};
 use openraft::{
     async_runtime::WatchReceiver,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest,
+        AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     storage::Snapshot,
@@ -52,21 +52,12 @@ impl Endpoint {
         &self,
         request: AppendEntriesRequest<LogTypes>,
     ) -> Result<AppendOutcome, String> {
-        let previous = request.prev_log_id;
         let request = self
             .commit_gate
             .filter(&self.raft.metrics().borrow_watched(), request);
         let response = self.raft.append_entries(request).await;
-        Ok(match response.map_err(|error| error.to_string())? {
-            AppendEntriesResponse::Success => AppendOutcome::Matched(previous.map(Into::into)),
-            AppendEntriesResponse::PartialSuccess(log_id) => AppendOutcome::Matched(log_id.map(Into::into)),
-            AppendEntriesResponse::HigherVote(vote) => AppendOutcome::HigherVote(vote.into()),
-            AppendEntriesResponse::Conflict => {
-                let previous =
-                    previous.ok_or("Raft reported a conflict for a heartbeat without a previous entry")?;
-                AppendOutcome::Conflict(previous.into())
-            }
-        })
+        let outcome = response.map_err(|error| error.to_string())?;
+        Ok(outcome.map_err(StreamAppendError::from).into())
     }
 
     pub(crate) fn append(
@@ -77,7 +68,10 @@ impl Endpoint {
         let requests = requests.map(move |request| commit_gate.filter(&metrics.borrow_watched(), request));
         self.raft
             .stream_append(requests.boxed())
-            .map(|outcome| outcome.map_err(|error| error.to_string()))
+            .map(|response| match response {
+                Ok(outcome) => Ok(outcome.map_err(StreamAppendError::from)),
+                Err(error) => Err(error.to_string()),
+            })
             .boxed()
     }
 

@@ -19,7 +19,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{
-    Stream, StreamExt,
+    Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use openraft::{
@@ -28,18 +28,19 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError},
     network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio::{
-    sync::{oneshot, watch},
+    sync::watch,
     time::{Instant, sleep_until},
 };
 
-/// The minimum time to wait for a heartbeat's response, even if openraft has given up on it.
+/// The minimum time to wait for a heartbeat's response. openraft's timeout is sized for the voters, and learners
+/// may be farther away.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -132,8 +133,6 @@ async fn send_request(
     }
 }
 
-/// Sends a heartbeat in its own task, so that the response is recorded even after openraft's timeout. That
-/// timeout is sized for the voters, and learners may be farther away.
 async fn heartbeat(
     transport: &Arc<Transport>,
     target: &Target,
@@ -150,22 +149,6 @@ async fn heartbeat(
         + ScaledClock::here()
             .stretch(option.hard_ttl())
             .max(HEARTBEAT_TIMEOUT);
-    let (response_sender, response_receiver) = oneshot::channel();
-    let (task_transport, target) = (Arc::clone(transport), target.clone());
-    transport.spawn_unboxed(async move {
-        let _ = response_sender.send(send_heartbeat(&task_transport, &target, request, deadline).await);
-    });
-    response_receiver
-        .await
-        .unwrap_or_else(|_| Err(unreachable("this node is stopping")))
-}
-
-async fn send_heartbeat(
-    transport: &Arc<Transport>,
-    target: &Target,
-    request: AppendEntriesRequest<LogTypes>,
-    deadline: Instant,
-) -> Result<StreamAppendResult<LogTypes>, RPCError<LogTypes>> {
     let (append, body) = Append::of(request);
     if !body.is_empty() {
         return Err(unreachable("a heartbeat must not carry entries"));
@@ -201,7 +184,7 @@ impl NetStreamAppend<LogTypes> for Network {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<LogTypes>, RPCError<LogTypes>>>, RPCError<LogTypes>>,
+        Result<BoxStream<'s, Result<AppendResult<LogTypes>, RPCError<LogTypes>>>, RPCError<LogTypes>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<LogTypes>> + Send + Unpin + 'static,
@@ -212,16 +195,25 @@ impl NetStreamAppend<LogTypes> for Network {
                 target,
                 path,
             } = self;
-            match path {
-                AppendRoute::Replication(appender) => appender.stream(input).await,
+            let (transport, target) = (&*transport, &*target);
+            // openraft finishes a stream even after its own shutdown, and keeps the log open until then.
+            let stop_token = &transport.stop_token;
+            let outcomes = match path {
+                AppendRoute::Replication(appender) => {
+                    let opening = stop_token.run_until_cancelled(appender.stream(input)).await;
+                    opening.ok_or_else(|| unreachable("this node is stopping"))??
+                }
                 AppendRoute::Heartbeat => {
                     let outcomes = stream::once(async move {
                         let request = input.next().await?;
                         Some(heartbeat(transport, target, request, &option).await)
                     });
-                    Ok(outcomes.filter_map(std::future::ready).boxed())
+                    outcomes.filter_map(std::future::ready).boxed()
                 }
-            }
+            };
+            // The wire format has no conflict hints, so openraft finds the last common entry by bisection.
+            let outcomes = outcomes.map_ok(|outcome| outcome.map_err(AppendError::from));
+            Ok(outcomes.take_until(stop_token.cancelled()).boxed())
         })
     }
 }

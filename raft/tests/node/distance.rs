@@ -200,7 +200,7 @@ async fn a_distant_learner_does_not_slow_the_voters_and_can_be_promoted() {
     }
     assert_eq!(node.election_timeout(), Duration::from_millis(150));
 
-    // Nothing is written meanwhile, and openraft waits 50 ms for the answer to a heartbeat.
+    // Nothing is written meanwhile, and openraft counts a heartbeat as failed after 50 ms.
     let promotion = MembershipChange::Promote { raft_id };
     while let Err(refused) = node.change_membership(promotion.clone(), test_deadline()).await {
         assert!(Instant::now() < deadline, "{refused}");

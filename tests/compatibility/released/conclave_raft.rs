@@ -916,7 +916,7 @@ fn check_storage_space_SpaceProbe() {
 }
 
 fn check_storage_state_machine_adapter() {
-    fn alias(value: PhantomData<conclave_raft::storage::state_machine_adapter::StoredSnapshot>) -> PhantomData<Snapshot<CommittedLeaderId, u64, NodeRecord, SnapshotData>> { value }
+    fn alias(value: PhantomData<conclave_raft::storage::state_machine_adapter::StoredSnapshot>) -> PhantomData<Snapshot<CommittedLeaderId, openraft_Membership<u64, NodeRecord>, SnapshotData>> { value }
 }
 
 fn check_storage_state_machine_adapter_SnapshotBuilder() {
@@ -1164,7 +1164,7 @@ fn check_types_LogId() {
 
 fn check_types_LogTypes() {
     fn members(_: &LogTypes) {}
-    fn traits(value: LogTypes) -> impl RaftTypeConfig<D = types_Proposal, R = Response, NodeId = u64, Node = NodeRecord, Term = u64, LeaderId = LeaderId<u64, u64>, AsyncRuntime = Runtime, Vote = vote_Vote<<LogTypes as RaftTypeConfig>::LeaderId>, Payload = EntryPayload<<LogTypes as RaftTypeConfig>::D, <LogTypes as RaftTypeConfig>::NodeId, <LogTypes as RaftTypeConfig>::Node>, Entry = Entry<<<LogTypes as RaftTypeConfig>::LeaderId as RaftLeaderId>::Committed, <LogTypes as RaftTypeConfig>::Payload>, ErrorSource = BoxedErrorSource> + Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Copy + Send + Sync { value }
+    fn traits(value: LogTypes) -> impl RaftTypeConfig<D = types_Proposal, R = Response, NodeId = u64, Node = NodeRecord, Term = u64, LeaderId = LeaderId<u64, u64>, AsyncRuntime = Runtime, Vote = vote_Vote<<LogTypes as RaftTypeConfig>::LeaderId>, Payload = EntryPayload<<LogTypes as RaftTypeConfig>::D, openraft_Membership<u64, NodeRecord>>, Entry = Entry<<<LogTypes as RaftTypeConfig>::LeaderId as RaftLeaderId>::Committed, <LogTypes as RaftTypeConfig>::Payload>, ErrorSource = BoxedErrorSource> + Clone + Eq + Ord + PartialEq + PartialOrd + Default + Debug + Copy + Send + Sync { value }
 }
 
 fn check_types_Proposal() {
