@@ -32,7 +32,7 @@ main() {
 
   step "SBOMs"
   scripts/check-sbom "$artifacts/$server.cdx.json" "$artifacts/$client.cdx.json"
-  check_sbom "$server" "rocksdb mimalloc openraft preact rustls rust-std" "proptest bindgen esbuild windows-sys"
+  check_sbom "$server" "rocksdb mimalloc aws-lc openraft preact rustls rust-std" "proptest bindgen esbuild windows-sys"
   check_sbom "$client" "clap rustls rust-std" "rocksdb librocksdb-sys openraft preact conclave-server"
 
   step "create a minimal Debian"

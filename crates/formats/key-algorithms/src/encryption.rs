@@ -90,7 +90,8 @@ impl KeyMaterial {
     pub fn decrypt(&self, ciphertext: &[u8], options: &EncryptionOptions<'_>) -> Result<SecretBytes> {
         options.check_decryption(self.key_type, self.derivation)?;
         let Family::Aead(algorithm) = self.key_type.family() else {
-            return self.rsa_key()?.decrypt(ciphertext, HashAlgorithm::Sha256);
+            let result = self.decrypt_with_fast_rsa(ciphertext);
+            return result.unwrap_or_else(|| self.rsa_key()?.decrypt(ciphertext, HashAlgorithm::Sha256));
         };
         let Some((nonce, text)) = ciphertext.split_first_chunk() else {
             return Err(KeyError::invalid("invalid ciphertext length"));

@@ -18,6 +18,11 @@ mod ecdsa;
 mod encryption;
 mod error;
 mod export;
+#[cfg(feature = "fast-rsa")]
+mod fast_rsa;
+#[cfg(not(feature = "fast-rsa"))]
+#[path = "no_fast_rsa.rs"]
+mod fast_rsa;
 #[cfg(test)]
 mod fuzz;
 mod hash;

@@ -3,11 +3,12 @@
 use crate::{
     Cancellation, Derivation, HashAlgorithm, KeySpec, KeyType, PublicKey, SecretBytes,
     error::{KeyError, Result},
+    fast_rsa::FastRsaKey,
     key_type::{Family, HMAC_KEY_BYTES},
     random_bytes, rsa_keys,
     signing::{ParsedKey, ed25519_key},
 };
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use subtle::ConstantTimeEq;
 
 /// The size of the HMAC key that every version of another type than `hmac` has.
@@ -25,6 +26,8 @@ pub struct KeyMaterial {
     pub(crate) public_key: Option<PublicKey>,
     /// `secret` in its library's form. Parsing can cost as much as a signature, so the first use does it for all.
     pub(crate) parsed: OnceLock<Result<ParsedKey>>,
+    /// An RSA `secret` in the faster library, which is tried first.
+    pub(crate) fast_rsa: Option<Arc<FastRsaKey>>,
 }
 
 impl KeyMaterial {
@@ -83,6 +86,7 @@ impl KeyMaterial {
             hmac_key: self.hmac_key.clone(),
             public_key: self.public_key.clone(),
             parsed: OnceLock::new(),
+            fast_rsa: imported.fast_rsa.clone(),
             ..*self
         })
     }
@@ -124,6 +128,7 @@ impl KeyMaterial {
         Ok(Self {
             key_type,
             derivation,
+            fast_rsa: FastRsaKey::shared(key_type, &secret),
             secret,
             hmac_key,
             public_key,

@@ -1,4 +1,4 @@
-//! All RSA arithmetic, so that another library can replace `rsa` here alone. Keys enter and leave in PKCS #1 DER.
+//! RSA with the `rsa` crate, for everything that `fast_rsa` does not do. Keys enter and leave in PKCS #1 DER.
 //!
 //! Every private-key operation is blinded. PKCS #1 v1.5 decryption is deliberately absent.
 

@@ -147,7 +147,8 @@ impl KeyMaterial {
             return Ok(self.derived_key(context)?.sign(input).to_bytes().into());
         }
         let Family::Ecdsa(curve) = self.key_type.family() else {
-            return self.sign_with_parsed_key(input, options);
+            let signature = self.sign_with_fast_rsa(input, options);
+            return signature.map_or_else(|| self.sign_with_parsed_key(input, options), Ok);
         };
         let point = self.public_key_for("message signing")?.as_bytes();
         let signature = curve

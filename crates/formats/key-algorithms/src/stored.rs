@@ -10,6 +10,7 @@
 use crate::{
     Derivation, KeyMaterial, KeyType, PublicKey, SecretBytes,
     error::{KeyError, Result},
+    fast_rsa::FastRsaKey,
     key_type::{Family, HMAC_KEY_BYTES},
 };
 use std::sync::OnceLock;
@@ -69,5 +70,6 @@ fn decode_fields(bytes: &[u8]) -> Option<KeyMaterial> {
             .supports_signing()
             .then(|| PublicKey::from_stored(key_type, public_key)),
         parsed: OnceLock::new(),
+        fast_rsa: FastRsaKey::shared(key_type, secret),
     })
 }

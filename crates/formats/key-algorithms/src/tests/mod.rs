@@ -2,6 +2,8 @@
 
 mod backups;
 mod bad_input;
+#[cfg(feature = "fast-rsa")]
+mod fast_rsa;
 mod private_keys;
 mod stored;
 mod vault;
@@ -69,6 +71,22 @@ pub(crate) fn version(name: &str, number: u32) -> KeyMaterial {
         .into_iter()
         .find(|version| version.number == number);
     KeyMaterial::decode(&version.expect("the version exists").material.encode()).expect("a valid key")
+}
+
+/// A key of `rsa_keys.json`.
+#[cfg(feature = "fast-rsa")]
+pub(crate) fn unusual_rsa_key(name: &str) -> KeyMaterial {
+    #[derive(Deserialize)]
+    struct Fixture {
+        name: String,
+        /// The arguments of [`KeyMaterial::from_rsa_integers`], in hex.
+        integers: [String; 5],
+    }
+    let fixtures: Vec<Fixture> = section("rsa_keys.json", "keys");
+    let fixture = fixtures.into_iter().find(|fixture| fixture.name == name);
+    let integers = fixture.expect("the key exists").integers;
+    let integers = integers.map(|text| hex::decode(text).expect("hex"));
+    KeyMaterial::from_rsa_integers(integers.each_ref().map(Vec::as_slice)).expect("a valid key")
 }
 
 /// Parses JSON with its long integers as strings, because `Value` would round them.

@@ -162,10 +162,14 @@ fn aes_key_wrap_with_padding() {
 #[test]
 fn rsa_oaep() {
     for vector in vectors("oaep") {
-        let plaintext = vector
-            .material()
-            .decrypt(&vector.output, &EncryptionOptions::default());
-        assert!(plaintext.ok() == vector.plaintext(), "{}", vector.source);
+        let material = vector.material();
+        let fallback = material.rsa_key().expect("an RSA key");
+        for plaintext in [
+            material.decrypt(&vector.output, &EncryptionOptions::default()),
+            fallback.decrypt(&vector.output, HashAlgorithm::Sha256),
+        ] {
+            assert!(plaintext.ok() == vector.plaintext(), "{}", vector.source);
+        }
     }
 }
 
