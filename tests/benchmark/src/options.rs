@@ -21,11 +21,12 @@ pub(crate) const TARGET_LEASES: u32 = 100_000;
 const TARGET_MANY_SECRETS: u32 = 1_000_000;
 const TARGET_VAULT_SECRETS: u32 = 1_000;
 const TARGET_IMPORT_SECRETS: u32 = 20_000;
+const TARGET_WATCHERS: u32 = 10_000;
 
 /// The options that `--quick` stands for.
 const QUICK_SCALE: &str = "--rounds 1 --seconds 1 --steady-seconds 1 --lead-in-seconds 2 --audit-mib 4 --kills 1 \
     --in-use 1000 --secrets 10000 --vault-secrets 100 --import-secrets 500 --transit-minutes 1 \
-    --certificates 1000 --leases 100 --disk-secrets 1000 --machines 100 --records 1000";
+    --certificates 1000 --leases 100 --disk-secrets 1000 --machines 100 --records 1000 --watchers 200";
 
 /// Compares Conclave with etcd, Vault and a bare HTTP handler, and writes docs/performance.md and
 /// docs/dev/benchmark-report.md.
@@ -89,6 +90,10 @@ pub(crate) enum Part {
     DatabaseMany,
     /// Unchanged polls on a follower, compared with a bare HTTP handler.
     Poll,
+    /// Many change streams: delivery time compared with etcd's watches, memory, and the cost for other requests.
+    Watchers,
+    /// The CPU time of an idle cluster, compared with etcd's.
+    Idle,
     /// Latency in the steady state at half of the maximum throughput.
     Half,
     /// The number of disk syncs by all processes.
@@ -169,6 +174,9 @@ pub(crate) struct Options {
     /// The number of live leases in the "database-many" benchmark.
     #[arg(long, default_value_t = TARGET_LEASES, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     pub leases: u32,
+    /// The number of streams in the "watchers" benchmark. Each takes an open file.
+    #[arg(long, default_value_t = TARGET_WATCHERS, value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    pub watchers: u32,
     /// How often the leader is killed.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub kills: u32,
@@ -276,7 +284,7 @@ pub(crate) struct Setup {
     /// The `conclave` binary. Default: the one next to this binary.
     #[arg(long)]
     pub conclave: Option<PathBuf>,
-    /// An earlier `conclave` binary to compare with in "put" and "get".
+    /// An earlier `conclave` binary to compare with in "put", "get" and "idle".
     #[arg(long)]
     pub baseline: Option<PathBuf>,
     /// The earlier `conclave` binary whose puts are compared in "many". Default: --baseline.
@@ -312,11 +320,19 @@ impl Command {
 
 impl Part {
     fn is_on_page(self) -> bool {
-        use Part::{Get, Half, LeaderKilled, Many, Poll, Put, RepeatedGet, RollingRestart};
+        use Part::{Get, Half, Idle, LeaderKilled, Many, Poll, Put, RepeatedGet, RollingRestart, Watchers};
         self.needs_vault()
             || matches!(
                 self,
-                Put | Get | RepeatedGet | Half | Poll | LeaderKilled | RollingRestart | Many
+                Put | Get
+                    | RepeatedGet
+                    | Half
+                    | Poll
+                    | Watchers
+                    | Idle
+                    | LeaderKilled
+                    | RollingRestart
+                    | Many
             )
     }
 
@@ -388,13 +404,14 @@ impl Options {
             (self.secrets, TARGET_MANY_SECRETS),
             (self.vault_secrets, TARGET_VAULT_SECRETS),
             (self.import_secrets, TARGET_IMPORT_SECRETS),
+            (self.watchers, TARGET_WATCHERS),
         ];
         if self.steady_seconds < TARGET_SECONDS || self.lead_in_seconds < RETRY_WINDOW_S {
             Some("short rounds")
         } else if self.rounds < TARGET_ROUNDS {
             Some("few rounds")
         } else if sizes.iter().any(|(size, target)| size != target) {
-            Some("a different number of clients or secrets")
+            Some("a different number of clients, secrets or streams")
         } else {
             None
         }
@@ -452,6 +469,7 @@ pub(crate) mod tests {
         assert!(run_options(&["--steady-seconds", "4"]).caveat().is_some());
         assert!(run_options(&["--lead-in-seconds", "59"]).caveat().is_some());
         assert!(run_options(&["--in-use", "1000"]).caveat().is_some());
+        assert!(run_options(&["--watchers", "200"]).caveat().is_some());
     }
 
     #[test]

@@ -20,6 +20,11 @@ pub(crate) enum PageRow {
     RepeatedGet,
     RepeatedGetOneClient,
     Poll,
+    Delivery,
+    StreamMemory,
+    WatchedGet,
+    WatchedPut,
+    Idle,
     TokenGet,
     TokenPut,
     Login,
@@ -58,7 +63,7 @@ struct PageTable {
 }
 
 #[rustfmt::skip]
-const TABLES: [PageTable; 10] = [
+const TABLES: [PageTable; 11] = [
     PageTable {
         marker: "throughput",
         headings: &["Conclave / etcd", "ops/s", "Ratio", "CPU per operation, µs", "p50, ms", "p99, ms"],
@@ -91,6 +96,17 @@ const TABLES: [PageTable; 10] = [
         marker: "polls",
         headings: &["At one follower", "ops/s", "CPU per operation, µs", "p50, ms", "p99, ms"],
         rows: &[(PageRow::Poll, "Poll of an unchanged secret")],
+    },
+    PageTable {
+        marker: "watchers",
+        headings: &["Three nodes", "Result"],
+        rows: &[
+            (PageRow::Delivery, "One change reaches all streams"),
+            (PageRow::StreamMemory, "Resident memory per stream"),
+            (PageRow::WatchedGet, "CPU time of a get ÷ without streams"),
+            (PageRow::WatchedPut, "CPU time of a put ÷ without streams"),
+            (PageRow::Idle, "Idle, without streams"),
+        ],
     },
     PageTable {
         marker: "vault-api",

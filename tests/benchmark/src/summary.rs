@@ -32,7 +32,13 @@ pub(crate) enum SummarySubject {
     RepeatedGets,
     RepeatedGetsOneClient,
     Gets,
+    GetsOneClient,
     Puts,
+    WatchedGets,
+    WatchedPuts,
+    Delivery,
+    StreamMemory,
+    Idle,
     ManyGets,
     ManyPuts,
     ManyPutsOfBaseline,
@@ -53,11 +59,17 @@ enum Bound {
 
 /// Each target's subject, label and bound, in the table's order.
 #[rustfmt::skip]
-const TARGETS: [(SummarySubject, &str, Bound); 14] = [
+const TARGETS: [(SummarySubject, &str, Bound); 20] = [
     (SummarySubject::RepeatedGets, "[repeated gets](#repeated-gets) ÷ etcd's linearizable gets", Bound::AtLeast(2.5)),
     (SummarySubject::RepeatedGetsOneClient, "[repeated gets](#repeated-gets) ÷ etcd's, with one client", Bound::AtLeast(1.2)),
-    (SummarySubject::Gets, "audited [gets](#get) ÷ etcd's linearizable gets", Bound::AtLeast(1.35)),
+    (SummarySubject::Gets, "audited [gets](#get) ÷ etcd's linearizable gets", Bound::AtLeast(1.4)),
+    (SummarySubject::GetsOneClient, "audited [gets](#other-numbers-of-clients) ÷ etcd's, with one client", Bound::AtLeast(1.0)),
     (SummarySubject::Puts, "[puts](#put) ÷ etcd's", Bound::AtLeast(1.8)),
+    (SummarySubject::WatchedGets, "CPU time of a get with [10,000 streams](#watchers) ÷ with none", Bound::AtMost(1.2)),
+    (SummarySubject::WatchedPuts, "CPU time of a put with [10,000 streams](#watchers) ÷ with none", Bound::AtMost(1.2)),
+    (SummarySubject::Delivery, "time until a change has reached [10,000 streams](#watchers) ÷ etcd's", Bound::AtMost(1.0)),
+    (SummarySubject::StreamMemory, "resident KiB per [stream](#watchers)", Bound::AtMost(64.0)),
+    (SummarySubject::Idle, "CPU time of an [idle cluster](#an-idle-cluster) ÷ etcd's", Bound::AtMost(1.0)),
     (SummarySubject::ManyGets, "time of a get with [a million secrets](#a-million-secrets) ÷ with 1,000", Bound::AtMost(1.4)),
     (SummarySubject::ManyPuts, "time of a put with [a million secrets](#a-million-secrets) ÷ with 1,000", Bound::AtMost(1.5)),
     (SummarySubject::ManyPutsOfBaseline, "puts with [a million secrets](#a-million-secrets) ÷ the older baseline's", Bound::AtLeast(1.0)),

@@ -7,6 +7,8 @@ use std::time::Duration;
 const TURN_OVERHEAD_S: f64 = 0.3;
 /// The time to start a group's clusters, in seconds.
 const START_S: f64 = 10.0;
+/// An idle round lasts this many times `--seconds`, because CPU time is counted in ticks of 10 ms.
+pub(crate) const IDLE_ROUND_FACTOR: u32 = 3;
 
 /// One step. A step that measures has the name of its section in the report.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +54,7 @@ fn audit_fill_s(options: &Options, puts: f64) -> f64 {
 fn many_secrets(options: &Options) -> Vec<Estimate> {
     let (secrets, lead_in_s) = (f64::from(options.secrets), f64::from(options.lead_in_seconds));
     let builds = 1 + usize::from(options.setup.many_secrets_baseline().is_some());
-    let load_s = secrets / 3_000.0 + audit_fill_s(options, secrets);
+    let load_s = secrets / 3_300.0 + audit_fill_s(options, secrets);
     let turns_s = |turns| turns_s(options, turns, options.steady_seconds);
     let (parts, round_s) = (&[Part::Many], f64::from(options.seconds));
     vec![
@@ -81,7 +83,7 @@ fn steady_state(options: &Options) -> Vec<Estimate> {
     );
     let builds = 1 + usize::from(options.setup.baseline.is_some());
     let etcds = 1 + usize::from(options.setup.second_etcd().is_some());
-    let load_s = secrets / 230.0 + audit_fill_s(options, 14.0 * secrets);
+    let load_s = secrets / 350.0 + audit_fill_s(options, 14.0 * secrets);
     let turns_s = |turns| turns_s(options, turns, options.steady_seconds);
     let full_load_s = lead_in_s + turns_s(3 * (builds + etcds));
     let half_lead_in_s = if options.is_selected(Part::Put) {
@@ -155,9 +157,21 @@ fn separate(options: &Options) -> Vec<Estimate> {
     let (rounds, kills) = (f64::from(options.rounds), f64::from(options.kills));
     let load_s = |count: u32, per_second: f64| START_S / 2.0 + f64::from(count) / per_second;
     let secrets_s = load_s(options.setup.in_use, 3_000.0);
+    // The time to open all streams, or to create their tokens.
+    let fleet_s = f64::from(options.watchers) / 1_000.0;
     vec![
         ("import", &[Part::Import], load_s(options.import_secrets, 300.0)),
         ("poll", &[Part::Poll], secrets_s + turns_s(2)),
+        (
+            "watchers",
+            &[Part::Watchers],
+            2.0 * START_S + 3.0 * fleet_s + 2.0 * rounds * (fleet_s + 3.0) + turns_s(4),
+        ),
+        (
+            "idle",
+            &[Part::Idle],
+            START_S + (1.0 + rounds) * f64::from(IDLE_ROUND_FACTOR * options.seconds),
+        ),
         ("leader-killed", &[Part::LeaderKilled], START_S + 12.0 * kills),
         (
             "rolling-restart",

@@ -44,6 +44,12 @@ impl Estimate {
         }
     }
 
+    /// The ratio of the sums of two series, which have a figure for each pair of rounds.
+    pub(crate) fn of_sums(one: &[f64], other: &[f64]) -> Self {
+        let value = one.iter().sum::<f64>() / other.iter().sum::<f64>();
+        Self::of_ratio(value, one.iter().zip(other).map(|(one, other)| one / other))
+    }
+
     /// Whether the interval contains a value, so that the rounds cannot tell the two apart.
     pub(crate) fn includes(&self, value: f64) -> bool {
         self.interval

@@ -13,6 +13,7 @@
 //! | `spread` | the median and range of several rounds |
 //! | `timeline` | the times of successful operations, for pauses and rates |
 //! | `listeners` | open audit streams and their delivery lag |
+//! | `fleet` | open watch streams, and when a change has reached them all |
 //! | `disk` | a data directory's disk usage |
 //! | `tables` | the bytes that RocksDB wrote to SST files |
 
@@ -21,6 +22,7 @@ mod disk;
 mod disk_writes;
 mod estimate;
 mod fill;
+mod fleet;
 mod latency_log;
 mod listeners;
 mod round;
@@ -34,6 +36,7 @@ pub(crate) use background::BackgroundLoad;
 pub(crate) use disk::{audit_file_bytes, measure_usage, mebibytes, state_tables};
 pub(crate) use estimate::Estimate;
 pub(crate) use fill::{FILLERS, fill, perform_all};
+pub(crate) use fleet::Fleet;
 pub(crate) use latency_log::{IntervalLatency, LatencyLog, LoggingDriver};
 pub(crate) use listeners::Listeners;
 pub(crate) use round::{Round, Rounds, plan, round};

@@ -9,6 +9,8 @@
 //! | `vault_api` | KV, logins and the engines, compared with Vault |
 //! | `import` | the import of a whole Vault |
 //! | `poll` | poll throughput, compared with the bare handler |
+//! | `watchers` | 10,000 change streams: delivery time, memory, and their cost for other requests |
+//! | `idle` | the CPU time of an idle cluster, compared with etcd's |
 //! | `flood` | get latency while unauthenticated clients flood a route |
 //! | `scaleway` | Scaleway API keys compared with client certificates |
 //! | `openbao` | Vault's API, compared with OpenBao |
@@ -32,6 +34,7 @@ mod devices;
 mod disk;
 mod flood;
 mod hour;
+mod idle;
 mod import;
 mod leader_killed;
 mod list;
@@ -47,6 +50,7 @@ mod streams;
 mod syncs;
 mod transit;
 mod vault_api;
+mod watchers;
 mod workload;
 mod write_breakdown;
 
@@ -67,6 +71,8 @@ const VALUE_BYTES: usize = 256;
 /// The small data set that large ones are compared with.
 const FEW_SECRETS: usize = 1_000;
 const PREFIX: &str = "bench/";
+/// The label of the etcd that the targets refer to begins with this.
+const TARGET_ETCD: &str = "etcd 3.7.";
 
 /// Runs the task that the command line selects.
 ///
@@ -109,6 +115,8 @@ async fn run_parts(options: &Options) -> Result<(), BenchmarkError> {
     vault_api::run(&runner).await;
     runner.measure("import", import::run(options)).await;
     runner.measure("poll", poll::run(&runner)).await;
+    runner.measure("watchers", watchers::run(&runner)).await;
+    runner.measure("idle", idle::run(&runner)).await;
     runner.measure("leader-killed", leader_killed::run(options)).await;
     runner
         .measure("rolling-restart", rolling_restart::run(options))
@@ -138,6 +146,12 @@ async fn conclave(setup: &Setup, folder: &str) -> Result<Conclave, BenchmarkErro
 
 async fn etcd(setup: &Setup, folder: &str) -> Result<Etcd, BenchmarkError> {
     Etcd::start(setup.etcd(), &setup.folder.join(folder)).await
+}
+
+/// Returns why a ratio to the etcd with this label is not judged, if it is not.
+fn etcd_caveat(options: &Options, label: &str) -> Option<&'static str> {
+    let is_target = label.starts_with(TARGET_ETCD);
+    options.caveat().or((!is_target).then_some("not etcd 3.7"))
 }
 
 /// Returns the default data set.

@@ -4,7 +4,7 @@
 //! The field numbers come from etcd's `rpc.proto` and `kv.proto`.
 
 use super::{
-    Cluster, NODES, Pausable, cluster_files::ClusterFiles, eventually, grpc::GrpcConnection,
+    Cluster, NODES, Pausable, Watcher, cluster_files::ClusterFiles, eventually, grpc::GrpcConnection,
     process::Process, protobuf, run_number,
 };
 use crate::{BenchmarkError, host::version};
@@ -28,6 +28,7 @@ pub(crate) struct Etcd {
     /// The program and its version, as in `etcd 3.4.23`.
     label: String,
     program: PathBuf,
+    extra_flags: &'static [&'static str],
     processes: Vec<Option<Process>>,
     targets: Vec<Target>,
     site: ClusterFiles,
@@ -53,11 +54,24 @@ impl Etcd {
     /// # Errors
     /// Fails if they do not become ready.
     pub(crate) async fn start(program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
+        Self::start_with_flags(program, folder, &[]).await
+    }
+
+    /// Like [`Self::start`], with further flags.
+    ///
+    /// # Errors
+    /// Fails if the nodes do not become ready.
+    pub(crate) async fn start_with_flags(
+        program: &Path,
+        folder: &Path,
+        extra_flags: &'static [&'static str],
+    ) -> Result<Self, BenchmarkError> {
         let site = ClusterFiles::generate(folder, NODES, &[])?;
         issue_certificates(&site)?;
         let mut cluster = Self {
             label: format!("etcd {}", version(program)?),
             program: program.to_owned(),
+            extra_flags,
             processes: (0..NODES).map(|_| None).collect(),
             targets: site.targets(GrpcConnection::HTTP_2)?,
             site,
@@ -67,6 +81,12 @@ impl Etcd {
         }
         cluster.wait_until_serving().await?;
         Ok(cluster)
+    }
+
+    /// Returns watchers that are assigned to the nodes round-robin.
+    pub(crate) fn watchers(&self, count: usize) -> Vec<Watcher> {
+        let targets = self.targets.iter().cycle().take(count);
+        targets.cloned().map(Watcher::Etcd).collect()
     }
 
     fn arguments(&self, node: usize) -> Vec<OsString> {
@@ -102,7 +122,8 @@ impl Etcd {
         let texts = texts.map(|(name, text)| [OsString::from(name), OsString::from(text)]);
         let paths = paths.map(|(name, path)| [OsString::from(name), OsString::from(path)]);
         let with_values = texts.into_iter().chain(paths).flatten();
-        with_values.chain(flags.map(OsString::from)).collect()
+        let flags = flags.iter().chain(self.extra_flags).map(OsString::from);
+        with_values.chain(flags).collect()
     }
 
     /// The file with both the client CA and the node CA, because etcd's gateway connects with a node's

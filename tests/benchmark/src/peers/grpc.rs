@@ -6,7 +6,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use conclave_load::Target;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
-    HeaderMap, Request, StatusCode,
+    HeaderMap, Request, Response, StatusCode,
+    body::Incoming,
     client::conn::http2::{self, SendRequest},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -55,21 +56,7 @@ impl GrpcConnection {
             Some(sender) => sender,
             None => self.sender.insert(connect_http_2(&self.target).await?),
         };
-        sender.ready().await.map_err(error_text)?;
-        let uri = format!("https://{}{method}", self.target.authority());
-        let request = Request::post(uri)
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .body(Full::new(framed(message)?))
-            .map_err(error_text)?;
-        let (head, body) = sender
-            .send_request(request)
-            .await
-            .map_err(error_text)?
-            .into_parts();
-        if head.status != StatusCode::OK {
-            return Err(format!("HTTP status {}", head.status.as_u16()));
-        }
+        let (head, body) = send(sender, &self.target, method, message).await?.into_parts();
         let body = Limited::new(body, RESPONSE_LIMIT_BYTES)
             .collect()
             .await
@@ -80,12 +67,56 @@ impl GrpcConnection {
     }
 }
 
+/// Calls a streaming method with one message, on a connection that lasts as long as the returned body.
+///
+/// # Errors
+/// Returns a description if there is no response.
+pub(super) async fn open_stream(target: &Target, method: &str, message: &[u8]) -> Result<Incoming, String> {
+    let mut sender = connect_http_2(target).await?;
+    Ok(send(&mut sender, target, method, message).await?.into_body())
+}
+
+/// Removes the first message from a stream's bytes, if it is complete.
+///
+/// # Errors
+/// Fails if it is compressed.
+pub(super) fn take_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, String> {
+    let Some(&[_, length @ ..]) = buffer.first_chunk::<FRAME_HEAD_BYTES>() else {
+        return Ok(None);
+    };
+    let frame_bytes = FRAME_HEAD_BYTES + u32::from_be_bytes(length) as usize;
+    if buffer.len() < frame_bytes {
+        return Ok(None);
+    }
+    unframed(buffer.split_to(frame_bytes).freeze()).map(Some)
+}
+
+async fn send(
+    sender: &mut SendRequest<Full<Bytes>>,
+    target: &Target,
+    method: &str,
+    message: &[u8],
+) -> Result<Response<Incoming>, String> {
+    sender.ready().await.map_err(error_text)?;
+    let uri = format!("https://{}{method}", target.authority());
+    let request = Request::post(uri)
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        .body(Full::new(framed(message)?))
+        .map_err(error_text)?;
+    let response = sender.send_request(request).await.map_err(error_text)?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("HTTP status {}", response.status().as_u16()));
+    }
+    Ok(response)
+}
+
 async fn connect_http_2(target: &Target) -> Result<SendRequest<Full<Bytes>>, String> {
     let tls = target.connect().await?;
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(tls))
         .await
         .map_err(error_text)?;
-    // The task ends when the sender is dropped. Its errors surface in the failed request.
+    // The task ends when the sender and all bodies are dropped. Its errors surface in the failed request.
     tokio::spawn(async move { drop(connection.await) });
     Ok(sender)
 }

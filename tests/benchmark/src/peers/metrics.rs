@@ -36,9 +36,14 @@ impl Metrics {
 
     /// Returns the value of a metric that has one series.
     pub(crate) fn value(&self, name: &str) -> Option<u64> {
+        Some(self.decimal(name)? as u64)
+    }
+
+    /// Like [`Self::value`], with the fraction.
+    pub(crate) fn decimal(&self, name: &str) -> Option<f64> {
         let is_named = |line: &&str| line.split([' ', '{']).next() == Some(name);
         let value = self.0.lines().find(is_named)?.rsplit(' ').next()?;
-        Some(value.parse::<f64>().ok()? as u64)
+        value.parse().ok()
     }
 
     /// Returns the state of the audit log.

@@ -22,6 +22,7 @@
 //! | `etcd` | an etcd cluster |
 //! | `grpc` | a minimal gRPC client |
 //! | `protobuf` | the subset of Protocol Buffers that etcd's messages need |
+//! | `watch` | clients of Conclave's change stream and of etcd's watches |
 //! | `bare` | an axum handler that parses setec's get and returns 304 |
 
 mod bare;
@@ -42,6 +43,7 @@ mod tailnet;
 mod transit;
 mod vault;
 mod vault_server;
+mod watch;
 
 pub(crate) use self::conclave::Conclave;
 pub(crate) use bare::{BareHandler, BareServer};
@@ -57,6 +59,7 @@ pub(crate) use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
 pub(crate) use transit::{TRANSIT_KEYS, TransitMount, TransitWorkload};
 pub(crate) use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
 pub(crate) use vault_server::{VaultFlavor, VaultServer};
+pub(crate) use watch::Watcher;
 
 use crate::BenchmarkError;
 use conclave_load::{Driver, Secrets, Workload};

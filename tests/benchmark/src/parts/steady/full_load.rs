@@ -42,13 +42,7 @@ pub(super) async fn run(
         .measure(runner.rounds(1))
         .await?;
 
-    let line = at_leader.with_etcd(Role::Current).map(|(ours, etcd)| {
-        let mut line = SummaryLine::new(subject, Figure::rate_ratio(ours, etcd), clusters.caveat(options));
-        line.baseline = at_leader
-            .with_etcd(Role::Baseline)
-            .map(|(baseline, etcd)| baseline.rate_ratio(etcd));
-        line
-    });
+    let line = summary_line(subject, &at_leader, clusters.caveat(options));
     let mut section = section(
         clusters,
         vec![(Some(leader_row), at_leader), (Some(all_row), at_all)],
@@ -62,7 +56,7 @@ pub(super) async fn other_clients(
     runner: &Runner<'_>,
     clusters: &Clusters,
 ) -> Result<Section, BenchmarkError> {
-    let (options, mut comparisons) = (runner.options, Vec::new());
+    let (options, mut comparisons, mut lines) = (runner.options, Vec::new(), Vec::new());
     for (part, kind, one_client_row) in [
         (Part::Put, Workload::Put, PageRow::PutOneClient),
         (Part::Get, Workload::Get, PageRow::GetOneClient),
@@ -75,13 +69,32 @@ pub(super) async fn other_clients(
                     ..steady_load(options)
                 },
             );
-            comparisons.push((
-                (clients == 1).then_some(one_client_row),
-                contest.measure(runner.rounds(1)).await?,
-            ));
+            let comparison = contest.measure(runner.rounds(1)).await?;
+            if clients == 1 && kind == Workload::Get {
+                let caveat = clusters.caveat(options);
+                lines.extend(summary_line(SummarySubject::GetsOneClient, &comparison, caveat));
+            }
+            comparisons.push(((clients == 1).then_some(one_client_row), comparison));
         }
     }
-    Ok(section(clusters, comparisons))
+    Ok(Section {
+        lines,
+        ..section(clusters, comparisons)
+    })
+}
+
+/// Divides each build's rate by etcd's, if that was measured.
+fn summary_line(
+    subject: SummarySubject,
+    comparison: &Comparison,
+    caveat: Option<&'static str>,
+) -> Option<SummaryLine> {
+    let (ours, etcd) = comparison.with_etcd(Role::Current)?;
+    let mut line = SummaryLine::new(subject, Figure::rate_ratio(ours, etcd), caveat);
+    line.baseline = comparison
+        .rounds(Role::Baseline)
+        .map(|baseline| baseline.rate_ratio(etcd));
+    Some(line)
 }
 
 fn section(clusters: &Clusters, comparisons: Vec<(Option<PageRow>, Comparison)>) -> Section {

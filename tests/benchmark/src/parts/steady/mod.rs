@@ -25,7 +25,7 @@ pub(super) use audit_log::{fill_audit_log, start_with_audit_limit};
 pub(super) use training::train;
 pub(super) use two_builds::compare_builds;
 
-use super::{default_secrets, workload::Load};
+use super::{default_secrets, etcd_caveat, workload::Load};
 use crate::{
     BenchmarkError,
     options::{Options, Part},
@@ -39,8 +39,6 @@ use std::path::Path;
 
 /// The number of versions that a KV secret retains by default.
 pub(super) const VERSIONS: u32 = 10;
-/// The label of the etcd that the targets refer to begins with this.
-const TARGET_ETCD: &str = "etcd 3.7.";
 
 /// The loaded clusters. The current build is between the two that it is compared with most, so that their
 /// rounds are adjacent.
@@ -120,9 +118,6 @@ impl Clusters {
 
     /// Returns why a ratio to etcd is not judged, if it is not.
     fn caveat(&self, options: &Options) -> Option<&'static str> {
-        let is_target = self
-            .find(Role::Etcd)
-            .is_ok_and(|etcd| etcd.label().starts_with(TARGET_ETCD));
-        options.caveat().or((!is_target).then_some("not etcd 3.7"))
+        etcd_caveat(options, self.find(Role::Etcd).map_or("", Contender::label))
     }
 }

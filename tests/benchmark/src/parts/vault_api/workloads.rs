@@ -134,7 +134,7 @@ pub(super) async fn identity_tokens(pair: &Pair<'_>) -> Result<Section, Benchmar
     let requests = pair
         .set_up(async |root| FixedRequest::identity_token(root, clients).await)
         .await?;
-    let work = Work::new("issue an identity token", PageRow::IdentityToken, None);
+    let work = Work::new("issue an identity token", PageRow::IdentityToken, Some(1.5));
     pair.compare(work, &requests, FixedRequest::callers).await
 }
 
