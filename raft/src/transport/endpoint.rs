@@ -1,6 +1,9 @@
 //! The openraft calls that handle messages from peers.
 
-use super::{commit_gate::CommitGate, messages::AppendOutcome};
+use super::{
+    commit_gate::CommitGate,
+    messages::{AppendOutcome, Ballot},
+};
 use crate::{
     storage::snapshot_store::SnapshotData,
     types::{LogTypes, Raft, SnapshotMeta, Vote},
@@ -23,10 +26,8 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(crate) async fn vote(
-        &self,
-        request: VoteRequest<LogTypes>,
-    ) -> Result<VoteResponse<LogTypes>, String> {
+    pub(crate) async fn vote(&self, ballot: Ballot) -> Result<VoteResponse<LogTypes>, String> {
+        let request = ballot.into_request(self.raft.metrics().borrow_watched().vote);
         self.raft.vote(request).await.map_err(|error| error.to_string())
     }
 

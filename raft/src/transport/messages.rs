@@ -287,16 +287,27 @@ impl From<VoteRequest<LogTypes>> for Ballot {
         Self {
             vote: request.vote.into(),
             last_log: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
+/// An ordinary election, which a leader's lease can block.
 impl From<Ballot> for VoteRequest<LogTypes> {
     fn from(ballot: Ballot) -> Self {
-        let mut request = Self::new(ballot.vote.into(), ballot.last_log.map(LogId::from));
-        request.leadership_transfer = ballot.leadership_transfer;
-        request
+        Self::new(ballot.vote.into(), ballot.last_log.map(LogId::from))
+    }
+}
+
+impl Ballot {
+    /// The request for a voter whose vote is `own_vote`. A transfer overrides only the lease of the leader that
+    /// asked for it. The ballot does not name that leader, but it is the one of the previous term.
+    pub(crate) fn into_request(self, own_vote: Vote) -> VoteRequest<LogTypes> {
+        let is_next_term = self.vote.term.checked_sub(1) == Some(own_vote.leader_id.term);
+        VoteRequest {
+            leadership_transfer_from: (self.leadership_transfer && is_next_term).then_some(own_vote),
+            ..self.into()
+        }
     }
 }
 
@@ -464,6 +475,21 @@ mod tests {
         assert_eq!(received.vote, request().vote);
         assert_eq!(received.prev_log_id, request().prev_log_id);
         assert_eq!(received.leader_commit, request().leader_commit);
+    }
+
+    #[test]
+    fn a_transfer_overrides_only_the_previous_terms_lease() {
+        let leader_vote = Vote::new_committed(2, 1);
+        let authority = |term, from| {
+            let mut request = VoteRequest::<LogTypes>::new(Vote::new(term, 2), None);
+            request.leadership_transfer_from = from;
+            Ballot::from(request)
+                .into_request(leader_vote)
+                .leadership_transfer_from
+        };
+        assert_eq!(authority(3, Some(leader_vote)), Some(leader_vote));
+        assert_eq!(authority(3, None), None);
+        assert_eq!(authority(2, Some(Vote::new_committed(1, 3))), None);
     }
 
     #[test]

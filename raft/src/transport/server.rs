@@ -261,7 +261,7 @@ async fn handle_raft_request(
             check_candidate(ballot.vote.node)?;
             // A candidate has stored its vote before it asks for another's.
             transport.acknowledgements.record_vote(peer, ballot.vote.term);
-            ResponseMessage::Vote(raft.vote(ballot.into()).await.map_err(stopping_rejection)?.into())
+            ResponseMessage::Vote(raft.vote(ballot).await.map_err(stopping_rejection)?.into())
         }
         RequestMessage::PreVote(ballot) => {
             check_candidate(ballot.vote.node)?;
