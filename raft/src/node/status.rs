@@ -6,15 +6,15 @@ use crate::{
     identity::{NodeRecord, RaftId},
     storage::{identity_store::Evidence, space::SpaceLevel},
     transport::{Transport, host::Host},
-    types::{Metrics, Raft},
+    types::{LogTypes, Metrics, Raft},
 };
-use openraft::{ServerState, async_runtime::WatchReceiver};
+use openraft::{ServerState, async_runtime::WatchReceiver, type_config::alias::WatchReceiverOf};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// After this many election timeouts without hearing from the leader, the status shows no leader: a quorum
 /// would have elected a new one by then. openraft itself keeps reporting the last one.
@@ -46,46 +46,44 @@ pub(super) fn publish_waiting(core: &Core, reason: String) {
 /// changes per entry, and each update wakes all subscribers.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Publishes the status until Raft stops. Leadership and membership changes appear immediately; log progress
-/// and Raft's termination appear within [`PROGRESS_INTERVAL`]. If Raft stops unexpectedly, the node halts. That
+/// The maximum interval between status updates. Heartbeats alone cause none, so that an idle node stays idle.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Publishes the status until Raft stops. Changes of leadership and membership appear immediately; log progress
+/// appears within [`PROGRESS_INTERVAL`]. If Raft stops unexpectedly, the node halts. That
 /// includes a panic, which shows only as a closed metrics channel.
 pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, raft: Raft) {
-    let (mut metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
+    let mut metrics = raft.metrics();
     let mut space = core.space.watch();
     let mut members = Vec::new();
-    let silence = || core.election_timeout() * SILENT_ELECTION_TIMEOUTS;
-    let mut look_for_silence = tokio::time::interval(silence() / 4);
-    look_for_silence.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // The term and ID of a leader that has gone silent.
-    let mut silent = None;
     loop {
         let out_of_space = *space.borrow_and_update() < SpaceLevel::Enough;
         let current_metrics = metrics.borrow_and_update().clone();
-        let is_silent = silent.is_some() && silent == leadership(&current_metrics);
-        let leader = current_metrics.current_leader.filter(|_| !is_silent);
-        publish(&core, &current_metrics, leader.map(RaftId), out_of_space);
+        let leader = responsive_leader(&core, &current_metrics);
+        publish(&core, &current_metrics, leader, out_of_space);
         close_departed(&transport, &current_metrics, &mut members);
         if let Err(error) = &current_metrics.running_state {
             return halt(&core, &transport, error.to_string());
         }
-        let growth_due = Instant::now() + PROGRESS_INTERVAL;
-        // openraft publishes its server metrics before the full metrics, and its termination only in the
-        // latter.
+        let published_at = Instant::now();
+        let is_urgent = |next: &Metrics| {
+            responsive_leader(&core, next) != leader || has_role_or_membership_changed(&current_metrics, next)
+        };
         let metrics_change = async {
-            let _ = timeout_at(growth_due, server_metrics.changed()).await;
-            metrics.changed().await
+            let is_changed = |next: &Metrics| is_urgent(next) || has_log_progressed(&current_metrics, next);
+            wait_for(&mut metrics, is_changed).await
+                && timeout_at(
+                    published_at + PROGRESS_INTERVAL,
+                    wait_for(&mut metrics, is_urgent),
+                )
+                .await
+                .unwrap_or(true)
         };
         let more = tokio::select! {
             biased;
-            _ = look_for_silence.tick() => {
-                // While Raft shuts down, it logs an error for each query.
-                if !core.is_stopping() {
-                    silent = silent_leader(&raft, &current_metrics, silence()).await;
-                }
-                true
-            }
             more = space.changed() => more.is_ok(),
-            more = metrics_change => more.is_ok(),
+            more = metrics_change => more,
+            () = sleep_until(published_at + REFRESH_INTERVAL) => true,
         };
         if !more {
             return halt(
@@ -95,6 +93,36 @@ pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, 
             );
         }
     }
+}
+
+/// Waits until the metrics meet a condition. Returns false if their channel is closed first.
+async fn wait_for(
+    metrics: &mut WatchReceiverOf<LogTypes, Metrics>,
+    condition: impl Fn(&Metrics) -> bool,
+) -> bool {
+    while !condition(&metrics.borrow_and_update()) {
+        if metrics.changed().await.is_err() {
+            return false;
+        }
+    }
+    true
+}
+
+fn has_role_or_membership_changed(before: &Metrics, after: &Metrics) -> bool {
+    before.running_state.is_ok() != after.running_state.is_ok()
+        || before.state != after.state
+        || before.current_term != after.current_term
+        || before.membership_config.log_id() != after.membership_config.log_id()
+        || before.committed_membership_config.log_id() != after.committed_membership_config.log_id()
+}
+
+fn has_log_progressed(before: &Metrics, after: &Metrics) -> bool {
+    before.last_log_index != after.last_log_index
+        || before.local_committed != after.local_committed
+        || before.last_applied != after.last_applied
+        || before.snapshot != after.snapshot
+        || before.purged != after.purged
+        || before.replication != after.replication
 }
 
 /// Closes connections to incarnations that have left the membership, if it differs from `members`.
@@ -137,22 +165,14 @@ fn halt(core: &Arc<Core>, transport: &Arc<Transport>, reason: String) {
     }
 }
 
-/// The current term and leader, if the leader is another node.
-fn leadership(metrics: &Metrics) -> Option<(u64, u64)> {
-    let leader = metrics.current_leader.filter(|leader| *leader != metrics.id)?;
-    Some((metrics.current_term, leader))
-}
-
-/// Returns the term and leader if it has been silent for longer than `silence`, or since this node started.
-async fn silent_leader(raft: &Raft, metrics: &Metrics, silence: Duration) -> Option<(u64, u64)> {
-    let leadership = leadership(metrics)?;
-    let last_contact = raft
-        .with_raft_state(|state| state.vote_last_modified())
-        .await
-        .ok()?;
-    last_contact
-        .is_none_or(|last_contact| last_contact.really_elapsed() > silence)
-        .then_some(leadership)
+/// The leader, unless it is another node that has been silent for too long, or since this node started.
+fn responsive_leader(core: &Core, metrics: &Metrics) -> Option<RaftId> {
+    let silence_max = core.election_timeout() * SILENT_ELECTION_TIMEOUTS;
+    let is_heard = metrics
+        .last_leader_contact
+        .is_some_and(|contact| contact.into_inner().really_elapsed() <= silence_max);
+    let leader = metrics.current_leader?;
+    (leader == metrics.id || is_heard).then_some(RaftId(leader))
 }
 
 fn publish(core: &Core, metrics: &Metrics, leader: Option<RaftId>, out_of_space: bool) {

@@ -12,7 +12,7 @@
 
 use super::{
     Target, Transport,
-    append_pacing::AppendPacer,
+    append_pacing::{AppendPacer, FollowerActivity},
     certificate_validity::CertificateValidity,
     chunk_sizer::ChunkSizer,
     connection::{Connection, Writer, dial},
@@ -202,6 +202,7 @@ where
 {
     async fn next(&mut self) -> Option<Outcome> {
         loop {
+            let activity = self.follower_activity();
             let connection = self.connection.as_mut()?;
             let open = self.in_flight.len() < WINDOW_REQUESTS
                 && (self.in_flight.is_empty() || self.sent_bytes < WINDOW_BYTES);
@@ -211,12 +212,12 @@ where
                 return None;
             }
             let (input, rest, follower_index) = (&mut self.input, &mut self.rest, self.follower_index);
-            let (pacer, is_all_answered) = (&mut self.pacer, self.in_flight.is_empty());
+            let pacer = &mut self.pacer;
             let request = async {
                 if rest.is_some() {
                     return rest.take();
                 }
-                pacer.wait_until_due(is_all_answered).await;
+                pacer.wait_until_due(activity).await;
                 let request = input.as_mut()?.next().await?;
                 pacer.record_append(&request);
                 Some(request)
@@ -256,6 +257,22 @@ where
                     )));
                 }
             }
+        }
+    }
+
+    fn follower_activity(&self) -> FollowerActivity {
+        let Appender {
+            transport, target, ..
+        } = &*self.appender;
+        if !self.in_flight.is_empty() {
+            FollowerActivity::Appending
+        } else if target
+            .raft_id
+            .is_some_and(|peer| transport.recent_callers.contains(peer))
+        {
+            FollowerActivity::Serving
+        } else {
+            FollowerActivity::Idle
         }
     }
 

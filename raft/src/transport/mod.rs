@@ -53,6 +53,7 @@ mod golden;
 
 use crate::{identity::RaftId, runtime::Runtime};
 use acknowledged::Acknowledgements;
+use append_pacing::RecentCallers;
 use futures::FutureExt;
 use greeting::Lane;
 use host::Host;
@@ -93,6 +94,7 @@ pub(crate) struct Transport {
     pub reports: PeerProblems,
     /// The index up to which the log is due to be purged. Append streams to followers behind it are ended.
     pub purge_target: watch::Sender<u64>,
+    recent_callers: RecentCallers,
     links: Mutex<BTreeMap<(Target, Lane), Link>>,
     /// The peers and lanes that have been connected before, for the reconnect metric.
     seen_lanes: Mutex<BTreeSet<(String, Lane)>>,
@@ -112,6 +114,7 @@ impl Transport {
             snapshots_sent: SnapshotTransfers::default(),
             reports: PeerProblems::default(),
             purge_target: watch::Sender::default(),
+            recent_callers: RecentCallers::default(),
             links: Mutex::default(),
             seen_lanes: Mutex::default(),
             tasks: TaskTracker::new(),

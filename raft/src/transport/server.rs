@@ -214,6 +214,9 @@ async fn handle_request(
     let host = &transport.host;
     match question {
         RequestMessage::Service => {
+            if let Some(raft_id) = peer.raft_id {
+                transport.recent_callers.record_call(raft_id);
+            }
             return match host.service() {
                 Ok(service) => (ResponseMessage::Service, service.handle(peer, body).await),
                 Err(_) => (ResponseMessage::Refused(RequestRejection::Stopping), Bytes::new()),
