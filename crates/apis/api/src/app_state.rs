@@ -146,15 +146,13 @@ impl AppState {
     /// The mounts in all namespaces whose type `is_match` selects, from this node's applied state.
     pub async fn mounts_of_type(
         &self,
-        is_match: impl Fn(Engine) -> bool,
+        is_match: impl Fn(Engine) -> bool + Copy,
     ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
         let root = Namespace::root();
         let descendants = self.mounts.namespaces(&root, self.deadline()).await?;
         let mut located_mounts = Vec::new();
         for namespace in iter::once(root).chain(descendants) {
-            let mut all_mounts = self.mounts.all(&namespace, self.deadline()).await?;
-            all_mounts.retain(|located_mount| is_match(located_mount.mount.engine));
-            located_mounts.append(&mut all_mounts);
+            located_mounts.extend(self.mounts.of_type(&namespace, is_match, self.deadline()).await?);
         }
         Ok(located_mounts)
     }

@@ -275,8 +275,8 @@ pub(crate) async fn live_mount(
         .find_local(origin.namespace.as_str(), "", granularity, deadline);
     match resolution.await?.map(|resolution| resolution.namespace) {
         Some(namespace) if namespace.home == origin.home => {
-            let is_match = |mount: &Mount| mount.accessor == origin.accessor;
-            app.mounts.first_matching(&namespace, is_match, deadline).await
+            let mounts = app.mounts.by_accessor(&namespace, deadline).await?;
+            Ok(mounts.get(&origin.accessor).cloned())
         }
         _ => Ok(None),
     }

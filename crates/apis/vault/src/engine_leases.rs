@@ -15,7 +15,6 @@ use conclave_api::AppState;
 use conclave_cluster::model::{Action, LeaseId};
 use conclave_service::{
     leases::{Lease, LeaseContent, LeaseIdentifiers, NewLease, PathIndexed, Subgroup},
-    mounts::Mount,
     operations::Caller,
 };
 use futures::{
@@ -113,9 +112,9 @@ pub fn grant(call: &Call, subject: String, ttl: Duration) -> BoxFuture<'_, Resul
 /// The mount that granted a lease of the request's namespace. `None`: it is disabled.
 pub async fn mount_of(call: &Call, lease: &EngineLease) -> Result<Option<MountAddress>, VaultError> {
     let (address, mounts) = (&call.address, &call.app.mounts);
-    let is_match = |mount: &Mount| mount.accessor == lease.accessor;
-    let located_mount = mounts.first_matching(&address.namespace, is_match, call.deadline());
-    Ok(located_mount.await?.map(|located_mount| MountAddress {
+    let by_accessor = mounts.by_accessor(&address.namespace, call.deadline()).await?;
+    let located_mount = by_accessor.get(&lease.accessor).cloned();
+    Ok(located_mount.map(|located_mount| MountAddress {
         namespace: address.namespace.clone(),
         path: located_mount.path.as_str().into(),
         backend: address.backends.for_engine(located_mount.mount.engine),

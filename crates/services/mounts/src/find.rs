@@ -1,14 +1,14 @@
 //! Resolves a request path to a namespace and a mount, and lists both.
 
 use super::{
-    LocatedMount, Mount, Mounts, Namespace, NamespaceRecord,
+    Engine, LocatedMount, Mount, Mounts, Namespace, NamespaceRecord,
     table::{DEFAULT_MOUNT_PATH, DefaultMountMarker, MountTable},
 };
 use conclave_cluster::command::Precondition;
 use conclave_identity::PreconditionGranularity;
 use conclave_operations::operations::OperationError;
 use futures::future::BoxFuture;
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 use tokio::time::Instant;
 
 /// A resolved path.
@@ -206,7 +206,28 @@ impl Mounts {
         Ok(table.mounts().cloned().collect())
     }
 
+    /// All mounts of a namespace by accessor, from this node's applied state. The map is shared, not copied.
+    pub async fn by_accessor(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Arc<HashMap<String, Arc<LocatedMount>>>, OperationError> {
+        Ok(self.table(namespace, deadline).await?.by_accessor().clone())
+    }
+
+    /// The mounts of a namespace whose type `is_match` selects, in path order, from this node's applied state.
+    pub async fn of_type(
+        &self,
+        namespace: &Namespace,
+        is_match: impl Fn(Engine) -> bool,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        Ok(self.table(namespace, deadline).await?.of_type(is_match))
+    }
+
     /// The first mount of a namespace that satisfies a predicate, in the state that this node has applied.
+    ///
+    /// It scans the mounts, unlike [`Self::by_accessor`] and [`Self::of_type`].
     pub async fn first_matching(
         &self,
         namespace: &Namespace,

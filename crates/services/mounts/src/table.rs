@@ -1,9 +1,13 @@
 //! The mount table of one namespace, as of one log index.
 
-use super::{BUILT_IN_MOUNTS, LocatedMount, Mount, Namespace, NamespaceRecord};
+use super::{BUILT_IN_MOUNTS, Engine, LocatedMount, Mount, Namespace, NamespaceRecord};
 use conclave_catalog::registry::{CorruptRecordError, Record, Records};
 use conclave_cluster::{command::Precondition, model::LeaseId};
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+    sync::{Arc, OnceLock},
+};
 use zeroize::Zeroizing;
 
 /// The mounts and child namespaces of a namespace.
@@ -13,7 +17,45 @@ pub(super) struct MountTable {
     /// The anchor that the mounts' copies of the namespace have. A restored namespace has the same records and a new anchor.
     anchor: Option<LeaseId>,
     namespaces: Arc<BTreeMap<String, Namespace>>,
-    mounts: Arc<BTreeMap<String, Arc<LocatedMount>>>,
+    mounts: Arc<MountMaps>,
+}
+
+/// The mounts of a namespace. Every change of a mount replaces them, so the secondary maps are built on first use.
+#[derive(Default)]
+struct MountMaps {
+    by_path: BTreeMap<String, Arc<LocatedMount>>,
+    by_accessor: OnceLock<Arc<HashMap<String, Arc<LocatedMount>>>>,
+    by_type: OnceLock<Vec<MountsOfType>>,
+}
+
+/// The mounts of one type, in path order.
+struct MountsOfType {
+    engine: Engine,
+    mounts: Vec<Arc<LocatedMount>>,
+}
+
+impl MountMaps {
+    fn new(by_path: BTreeMap<String, Arc<LocatedMount>>) -> Arc<Self> {
+        Arc::new(Self {
+            by_path,
+            ..Self::default()
+        })
+    }
+
+    fn group_by_type(&self) -> Vec<MountsOfType> {
+        let mut groups: Vec<MountsOfType> = Vec::new();
+        for located_mount in self.by_path.values() {
+            let engine = located_mount.mount.engine;
+            match groups.iter().position(|group| group.engine == engine) {
+                Some(position) => groups[position].mounts.push(located_mount.clone()),
+                None => groups.push(MountsOfType {
+                    engine,
+                    mounts: vec![located_mount.clone()],
+                }),
+            }
+        }
+        groups
+    }
 }
 
 /// The initial path of the default mount.
@@ -77,10 +119,8 @@ impl MountTable {
         if namespace.is_root() && records.get::<DefaultMountMarker>(DEFAULT_MOUNT_PATH)?.is_none() {
             lay(DEFAULT_MOUNT_PATH, Mount::default_mount().into());
         }
-        for path in records.names::<Mount>() {
-            if let Some(mount) = records.get::<Mount>(&path)? {
-                lay(&path, mount);
-            }
+        for (path, mount) in records.all::<Mount>() {
+            lay(path, mount?);
         }
         let mut namespaces = BTreeMap::new();
         for name in records.names::<NamespaceRecord>() {
@@ -94,7 +134,7 @@ impl MountTable {
             precondition: records.unchanged(),
             anchor: namespace.anchor,
             namespaces: namespaces.into(),
-            mounts: mounts.into(),
+            mounts: MountMaps::new(mounts),
         })
     }
 
@@ -111,23 +151,44 @@ impl MountTable {
 
     /// The mount at exactly this path.
     pub(super) fn mount(&self, path: &str) -> Option<&Arc<LocatedMount>> {
-        self.mounts.get(path)
+        self.mounts.by_path.get(path)
     }
 
     /// All mounts in path order.
     pub(super) fn mounts(&self) -> impl Iterator<Item = &Arc<LocatedMount>> {
-        self.mounts.values()
+        self.mounts.by_path.values()
+    }
+
+    /// All mounts by accessor.
+    pub(super) fn by_accessor(&self) -> &Arc<HashMap<String, Arc<LocatedMount>>> {
+        self.mounts.by_accessor.get_or_init(|| {
+            let entries = self
+                .mounts()
+                .map(|located_mount| (located_mount.mount.accessor.clone(), located_mount.clone()));
+            Arc::new(entries.collect())
+        })
+    }
+
+    /// The mounts whose type `is_match` selects, in path order. It does not visit the others.
+    pub(super) fn of_type(&self, is_match: impl Fn(Engine) -> bool) -> Vec<Arc<LocatedMount>> {
+        let groups = self.mounts.by_type.get_or_init(|| self.mounts.group_by_type());
+        let mut mounts = Vec::new();
+        for group in groups.iter().filter(|group| is_match(group.engine)) {
+            mounts.extend_from_slice(&group.mounts);
+        }
+        mounts.sort_by(|a, b| a.path.cmp(&b.path));
+        mounts
     }
 
     /// The mount that contains a path. The mount's own path matches without its trailing slash too.
     pub(super) fn mount_of(&self, path: &str) -> Option<&Arc<LocatedMount>> {
         // Mounts do not nest, so only the last one that sorts before the path can contain it.
         let until = (Bound::Unbounded, Bound::Included(path));
-        let before = self.mounts.range::<str, _>(until).next_back();
+        let before = self.mounts.by_path.range::<str, _>(until).next_back();
         let enclosing_mount = before.filter(|(mount, _)| path.starts_with(mount.as_str()));
         match enclosing_mount {
             Some((_, located_mount)) => Some(located_mount),
-            None => self.mounts.get(&format!("{path}/")),
+            None => self.mounts.by_path.get(&format!("{path}/")),
         }
     }
 }
@@ -135,14 +196,19 @@ impl MountTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Engine;
+    use std::cell::Cell;
 
     fn table(paths: &[&str]) -> MountTable {
         let mounted = |path: &&str| {
+            let engine = match *path {
+                "auth/approle/" => Engine::Approle,
+                _ if path.ends_with("v1/") => Engine::KvV1,
+                _ => Engine::KvV2,
+            };
             let mounted = LocatedMount {
                 namespace: Namespace::root(),
                 path: (*path).to_owned(),
-                mount: Mount::new(Engine::KvV2).into(),
+                mount: Mount::new(engine).into(),
             };
             ((*path).to_owned(), Arc::new(mounted))
         };
@@ -153,8 +219,33 @@ mod tests {
             },
             anchor: None,
             namespaces: Arc::default(),
-            mounts: Arc::new(paths.iter().map(mounted).collect()),
+            mounts: MountMaps::new(paths.iter().map(mounted).collect()),
         }
+    }
+
+    #[test]
+    fn a_search_by_type_examines_types_and_not_mounts() {
+        let table = table(&["a/", "auth/approle/", "b-v1/", "c/", "d-v1/", "e/"]);
+        let calls = Cell::new(0);
+        let mounts = table.of_type(|engine| {
+            calls.set(calls.get() + 1);
+            engine != Engine::Approle
+        });
+        let paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
+        assert_eq!(paths, ["a/", "b-v1/", "c/", "d-v1/", "e/"]);
+        assert_eq!(calls.get(), 3);
+        assert!(table.of_type(|engine| engine == Engine::Cert).is_empty());
+    }
+
+    #[test]
+    fn the_map_of_accessors_is_built_once() {
+        let table = table(&["a/", "auth/approle/"]);
+        let first = table.by_accessor().clone();
+        assert_eq!(first.len(), 2);
+        for located_mount in table.mounts() {
+            assert_eq!(first[&located_mount.mount.accessor].path, located_mount.path);
+        }
+        assert!(Arc::ptr_eq(&first, table.by_accessor()));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use conclave_api::AppState;
 use conclave_cluster::model::LeaseId;
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule, TaskFuture, record_success, resume_panic};
 use conclave_service::{
-    mounts::{Engine, Mount, Namespace},
+    mounts::{Engine, Namespace},
     operations::OperationError,
 };
 use conclave_vault::{backend::Backends, errors::VaultError};
@@ -74,11 +74,8 @@ struct RunningJob(Mutex<Weak<Job>>);
 pub(crate) async fn node_state<T: Default + Send + Sync + 'static>(
     app: &AppState,
 ) -> Result<Arc<T>, OperationError> {
-    let (root, is_system) = (Namespace::root(), |mount: &Mount| mount.engine == Engine::System);
-    let system = app
-        .mounts
-        .first_matching(&root, is_system, app.deadline())
-        .await?;
+    let (root, is_system) = (Namespace::root(), |engine: Engine| engine == Engine::System);
+    let system = app.mounts.of_type(&root, is_system, app.deadline()).await?.pop();
     Ok(app.mount_states.get(&system.ok_or(OperationError::NotFound)?))
 }
 

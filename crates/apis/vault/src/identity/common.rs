@@ -34,12 +34,9 @@ impl Call {
         let mounts = self
             .app
             .mounts
-            .all(&self.address.namespace, self.deadline())
+            .by_accessor(&self.address.namespace, self.deadline())
             .await?;
-        if mounts
-            .iter()
-            .any(|located_mount| located_mount.mount.accessor == accessor)
-        {
+        if mounts.contains_key(accessor) {
             return Ok(());
         }
         Err(super::super::errors::invalid(format!(

@@ -22,7 +22,10 @@ use conclave_service::{
 use conclave_vault_permissions::past::PastPermissions;
 use conclave_vault_policy::Operation;
 use serde_json::json;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 const ENTITIES_PER_READ: usize = 1_024;
 
@@ -30,16 +33,21 @@ const ENTITIES_PER_READ: usize = 1_024;
 pub struct People<'a> {
     app: &'a AppState,
     namespace: &'a Namespace,
-    /// The path and type of each mount, by accessor.
-    mounts: BTreeMap<String, (String, &'static str)>,
+    /// By accessor.
+    mounts: Arc<HashMap<String, Arc<LocatedMount>>>,
     /// Replaces the applied state.
     past: Option<&'a PastPermissions>,
 }
 
 impl<'a> People<'a> {
     pub async fn of(app: &'a AppState, namespace: &'a Namespace) -> Result<Self, OperationError> {
-        let mounts = app.mounts.all(namespace, app.deadline()).await?;
-        Ok(Self::new(app, namespace, &mounts, None))
+        let mounts = app.mounts.by_accessor(namespace, app.deadline()).await?;
+        Ok(Self {
+            app,
+            namespace,
+            mounts,
+            past: None,
+        })
     }
 
     pub(crate) fn new(
@@ -48,16 +56,21 @@ impl<'a> People<'a> {
         mounts: &[Arc<LocatedMount>],
         past: Option<&'a PastPermissions>,
     ) -> Self {
-        let mounts = mounts.iter().map(|located_mount| {
-            let (path, mount) = (located_mount.path.clone(), &located_mount.mount);
-            (mount.accessor.clone(), (path, mount.engine.name()))
-        });
+        let mounts = mounts
+            .iter()
+            .map(|located_mount| (located_mount.mount.accessor.clone(), located_mount.clone()));
         Self {
             app,
             namespace,
-            mounts: mounts.collect(),
+            mounts: Arc::new(mounts.collect()),
             past,
         }
+    }
+
+    /// The path and type of a mount.
+    fn mount(&self, accessor: &str) -> Option<(&str, &'static str)> {
+        let located_mount = self.mounts.get(accessor)?;
+        Some((located_mount.path.as_str(), located_mount.mount.engine.name()))
     }
 
     /// The owner of a user or role. A token role has none, and the roles of an OIDC method are for many people.
@@ -66,7 +79,7 @@ impl<'a> People<'a> {
         accessor: &str,
         name: &str,
     ) -> Result<Option<AccessOwner>, OperationError> {
-        let Some((mount, method)) = self.mounts.get(accessor) else {
+        let Some((mount, method)) = self.mount(accessor) else {
             return Ok(None);
         };
         Ok(match AuthKind::parse(method) {
@@ -128,7 +141,7 @@ impl<'a> People<'a> {
     }
 
     fn application(&self, accessor: &str, role: &str) -> Option<AccessOwner> {
-        let (mount, method) = self.mounts.get(accessor)?;
+        let (mount, method) = self.mount(accessor)?;
         let id = format!("{}{role}", Application::directory(mount, method)?);
         Some(self.owner("application", id, role.to_owned()))
     }
@@ -154,13 +167,9 @@ impl<'a> People<'a> {
     pub fn describe(&self, entity: &Entity) -> Person {
         let mut person = Person::of_entity(&entity.id, &entity.name, &entity.metadata, entity.is_disabled);
         for alias in &entity.aliases {
-            let (mount, method) = self
-                .mounts
-                .get(&alias.mount_accessor)
-                .cloned()
-                .unwrap_or_default();
+            let (mount, method) = self.mount(&alias.mount_accessor).unwrap_or_default();
             let login = PersonLogin {
-                mount,
+                mount: mount.to_owned(),
                 method: method.to_owned(),
                 accessor: alias.mount_accessor.clone(),
                 name: audit_alias(&alias.mount_accessor, &alias.name).to_owned(),
@@ -219,17 +228,12 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
         })
     };
     let (mut key_info, mut unreadable, mut after) = (BTreeMap::new(), 0_usize, bounds.after.clone());
+    // A search that matches every entity needs no more than its limit.
+    let mut read_size = bounds.limit.min(ENTITIES_PER_READ);
     let next = 'scan: loop {
         let (home, deadline) = (call.namespace_path(), call.deadline());
-        let page = entity::page(
-            &call.app,
-            home,
-            after.as_deref(),
-            ENTITIES_PER_READ,
-            Some,
-            deadline,
-        )
-        .await?;
+        let page = entity::page(&call.app, home, after.as_deref(), read_size, Some, deadline).await?;
+        read_size = ENTITIES_PER_READ;
         for entity in &page.picked {
             if may_read(entity) {
                 let person = people.describe(entity);

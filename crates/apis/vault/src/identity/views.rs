@@ -7,14 +7,17 @@ use super::{
     group::{Group, GroupAlias, Groups},
     groups,
 };
-use conclave_service::mounts::Namespace;
+use conclave_service::mounts::{LocatedMount, Namespace};
 use conclave_types::calendar;
 use conclave_vault_permissions::identity::membership::DirectMembership;
 use serde_json::{Map, Value, json};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 /// The type and path of each mount of a namespace, by accessor.
-pub(super) struct MountPaths(BTreeMap<String, (&'static str, String)>);
+pub(super) struct MountPaths(Arc<HashMap<String, Arc<LocatedMount>>>);
 
 impl MountPaths {
     /// Reads the mounts from this node's applied state.
@@ -22,23 +25,16 @@ impl MountPaths {
         let mounts = call
             .app
             .mounts
-            .all(&call.address.namespace, call.deadline())
+            .by_accessor(&call.address.namespace, call.deadline())
             .await?;
-        let to_entry = |located_mount: &Arc<conclave_service::mounts::LocatedMount>| {
-            let mount = &located_mount.mount;
-            (
-                mount.accessor.clone(),
-                (mount.engine.name(), located_mount.path.clone()),
-            )
-        };
-        Ok(Self(mounts.iter().map(to_entry).collect()))
+        Ok(Self(mounts))
     }
 
     /// Adds the mount's type and path to an alias, if the mount still exists.
     fn add_mount_info(&self, accessor: &str, mut alias: Value) -> Value {
-        if let Some((engine, path)) = self.0.get(accessor) {
-            alias["mount_type"] = (*engine).into();
-            alias["mount_path"] = path.as_str().into();
+        if let Some(located_mount) = self.0.get(accessor) {
+            alias["mount_type"] = located_mount.mount.engine.name().into();
+            alias["mount_path"] = located_mount.path.as_str().into();
         }
         alias
     }

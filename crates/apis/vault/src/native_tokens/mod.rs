@@ -21,6 +21,7 @@ use conclave_api::{
     token_auth::{Credential, TokenAuthenticator, TokenError, TokenScope},
 };
 use conclave_cluster::model::Action;
+use conclave_proto::views::DEFAULT_ACCESSOR;
 use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace},
     operations::{ApiKind, Caller, OperationError},
@@ -30,7 +31,7 @@ use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use kv_requests::KvFields;
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 use tokio::time::Instant;
 pub(crate) use visible_names::metadata_path;
 
@@ -143,9 +144,11 @@ async fn kv_mounts(
     namespace: &Namespace,
     deadline: Instant,
 ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    let mut mounts = app.mounts.all(namespace, deadline).await?;
-    mounts.retain(|located_mount| matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2));
-    Ok(mounts)
+    app.mounts.of_type(namespace, is_kv, deadline).await
+}
+
+fn is_kv(engine: Engine) -> bool {
+    matches!(engine, Engine::KvV1 | Engine::KvV2)
 }
 
 /// Where a store is mounted, in this node's applied state. The default mount may have been moved.
@@ -154,18 +157,24 @@ async fn locate(
     store: &StorePath,
     deadline: Instant,
 ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
-    let find = |mounts: Vec<Arc<LocatedMount>>| {
-        mounts
-            .into_iter()
-            .find(|located_mount| located_mount.store() == *store)
+    // Every other store is named by its mount's accessor.
+    let accessor = if *store == StorePath::setec() {
+        DEFAULT_ACCESSOR
+    } else {
+        store.store.as_str()
+    };
+    let find = |mounts: Arc<HashMap<String, Arc<LocatedMount>>>| {
+        let located_mount = mounts.get(accessor).cloned();
+        located_mount
+            .filter(|located_mount| is_kv(located_mount.mount.engine) && located_mount.store() == *store)
     };
     let root = Namespace::root();
-    if let Some(located_mount) = find(kv_mounts(app, &root, deadline).await?) {
+    if let Some(located_mount) = find(app.mounts.by_accessor(&root, deadline).await?) {
         return Ok(Some(located_mount));
     }
     for namespace in app.mounts.namespaces(&root, deadline).await? {
         if namespace.home == store.namespace {
-            return Ok(find(kv_mounts(app, &namespace, deadline).await?));
+            return Ok(find(app.mounts.by_accessor(&namespace, deadline).await?));
         }
     }
     Ok(None)

@@ -2,7 +2,7 @@
 
 use conclave_api::AppState;
 use conclave_service::{
-    mounts::{Engine, LocatedMount, Mount, MountSettings, Namespace},
+    mounts::{Engine, LocatedMount, MountSettings, Namespace},
     operations::OperationError,
 };
 use std::{sync::Arc, time::Duration};
@@ -64,11 +64,16 @@ pub(crate) async fn current_mount(
 ) -> Result<(Arc<LocatedMount>, u64), OperationError> {
     let deadline = app.deadline();
     let now_ms = app.cluster.read_barrier(deadline).await?.now_ms();
-    let is_match = |mount: &Mount| match accessor {
-        Some(accessor) => mount.accessor == accessor,
-        None => mount.engine == Engine::Token,
+    let located_mount = match accessor {
+        Some(accessor) => {
+            let mounts = app.mounts.by_accessor(namespace, deadline).await?;
+            mounts.get(accessor).cloned()
+        }
+        None => {
+            let is_token = |engine: Engine| engine == Engine::Token;
+            app.mounts.of_type(namespace, is_token, deadline).await?.pop()
+        }
     };
-    let located_mount = app.mounts.first_matching(namespace, is_match, deadline).await?;
     // The mount was disabled after the request was authorized. A retry gets the proper error.
     let located_mount = located_mount.ok_or(OperationError::JudgedAnew)?;
     located_mount.mount.check_supported()?;

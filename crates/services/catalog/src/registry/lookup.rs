@@ -84,8 +84,11 @@ impl Registry {
             let layout = Layout::of::<R>(&keyring, &namespace);
             let mut after = after.map(|name| layout.name_hmac(R::KIND, &name));
             let mut values = Vec::new();
+            // Every record of a batch is decrypted. One more than the page shows whether another page follows.
+            let mut batch_size = limit.saturating_add(1).min(READ_BATCH);
             loop {
-                let read = read_next_batch(&cluster, layout, R::KIND, (&folder, after))?;
+                let read = read_next_batch(&cluster, layout, R::KIND, (&folder, after), batch_size)?;
+                batch_size = READ_BATCH;
                 let Some((last, _)) = read.last() else {
                     return Ok(Page {
                         picked: values,
@@ -205,9 +208,10 @@ fn read_next_batch(
     layout: Layout<'_>,
     kind: &str,
     position: (&str, Option<NameHmac>),
+    batch_size: usize,
 ) -> io::Result<Vec<(NameHmac, Option<StoredRecord>)>> {
     cluster.read("records", |view| {
-        read_batch(view, layout, kind, position, READ_BATCH)
+        read_batch(view, layout, kind, position, batch_size)
     })
 }
 

@@ -17,9 +17,9 @@ pub(crate) fn read_window_s(records: &Records, name: &FullName) -> u32 {
 
 fn store_windows(records: &Records, home: &NamespacePath) -> Result<StoreWindows, CorruptRecordError> {
     let mut windows = BTreeMap::new();
-    for path in records.names::<Mount>() {
-        if let Some(mount) = records.get::<Mount>(&path)?
-            && mount.engine.is_readable()
+    for (_, mount) in records.all::<Mount>() {
+        let mount = mount?;
+        if mount.engine.is_readable()
             && (1..=MountSettings::REPEATED_READ_WINDOW_MAX_S).contains(&mount.config.repeated_read_window)
         {
             windows.insert(mount.store_in(home).store, mount.config.repeated_read_window);
