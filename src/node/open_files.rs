@@ -4,24 +4,55 @@
 //! could not create its next file and the node would halt.
 //!
 //! Invariant: even at `limits.connections`, enough descriptors remain for the node itself. A node whose hard
-//! limit is too low for that does not start.
+//! limit is too low for that reduces the default, or does not start.
 
-use conclave_config::Config;
+use super::LOG_TARGET;
+use conclave_config::{Config, LimitsSection};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most descriptors that a node uses apart from client connections: 512 table files for each of three
 /// databases (the current state, one that a reader still holds, and a snapshot being scanned), 256
 /// connections to other nodes, and 768 for everything else, including 130 audit files per database.
 const NODE_DESCRIPTORS: u64 = 3 * 512 + 256 + 768;
+/// The default of `limits.connections` is not reduced below this.
+const DEFAULT_CONNECTIONS_MIN: usize = 4_096;
 
 /// Raises the limit, and fails if it is too low for the configuration.
 pub(super) fn ensure_limit(config: &Config) -> Result<(), String> {
-    let connections = u64::try_from(config.limits.connections).unwrap_or(u64::MAX);
+    let (limit, files_each) = (raise(), files_per_connection(config));
+    let connections = fit_default(limit, config.limits.connections, files_each);
+    check(limit, u64::try_from(connections).unwrap_or(u64::MAX), files_each)
+}
+
+/// The configured limits, with the default of `connections` reduced to fit the file descriptor limit in effect.
+pub(super) fn effective_limits(config: &Config) -> LimitsSection {
+    let limit = getrlimit(Resource::Nofile).current;
+    let connections = fit_default(limit, config.limits.connections, files_per_connection(config));
+    if connections < config.limits.connections {
+        tracing::info!(target: LOG_TARGET, connections, "reduced limits.connections to fit the file descriptor limit");
+    }
+    LimitsSection {
+        connections,
+        ..config.limits.clone()
+    }
+}
+
+fn files_per_connection(config: &Config) -> u64 {
     // Each connection may also need one to tailscaled.
     let files_each = if config.tailscale.enabled { 2 } else { 1 };
     // `pki.listen` accepts as many connections again.
-    let files_each = files_each + u64::from(config.pki.listen.is_some());
-    check(raise(), connections, files_each)
+    files_each + u64::from(config.pki.listen.is_some())
+}
+
+/// The number of connections to allow. Only the default is reduced.
+fn fit_default(limit: Option<u64>, connections: usize, files_each: u64) -> usize {
+    let Some(limit) = limit.filter(|_| connections == LimitsSection::default().connections) else {
+        return connections;
+    };
+    let capacity = limit.saturating_sub(NODE_DESCRIPTORS) / files_each;
+    usize::try_from(capacity)
+        .unwrap_or(usize::MAX)
+        .clamp(DEFAULT_CONNECTIONS_MIN, connections)
 }
 
 /// Raises the soft limit to the hard limit, and returns the limit in effect. `None` means unlimited.
@@ -67,6 +98,19 @@ mod tests {
         setrlimit(Resource::Nofile, lowered).unwrap();
         assert_eq!(raise(), maximum);
         assert_eq!(getrlimit(Resource::Nofile).current, maximum);
+    }
+
+    #[test]
+    fn the_defaults_admit_ten_thousand_streams_and_fit_a_lower_limit() {
+        let LimitsSection {
+            connections, streams, ..
+        } = LimitsSection::default();
+        assert!((10_000..connections).contains(&streams));
+        assert_eq!(fit_default(None, connections, 3), connections);
+        assert_eq!(fit_default(Some(16_384), connections, 1), connections);
+        assert_eq!(fit_default(Some(16_384), connections, 2), 6_912);
+        assert_eq!(fit_default(Some(1_024), connections, 1), DEFAULT_CONNECTIONS_MIN);
+        assert_eq!(fit_default(Some(16_384), 20_000, 1), 20_000);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The sockets of a node's listeners. They are bound first, so that an address in use fails the start early.
 
-use super::{RunError, RuntimeFile, start_error};
+use super::{RunError, RuntimeFile, open_files, start_error};
 use conclave_config::Config;
-use conclave_server::{Listener, Tls};
+use conclave_server::{Listener, ListenerLimits, Tls};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
@@ -17,14 +17,15 @@ pub(super) struct Sockets {
 impl Sockets {
     /// Binds the sockets, and returns the runtime file with their actual addresses.
     pub(super) async fn bind(config: &Config, tls: Arc<Tls>) -> Result<(Self, RuntimeFile), RunError> {
+        let limits = ListenerLimits::from(&open_files::effective_limits(config));
         let api_error = |error| start_error(&format!("api.listen {}", config.api.listen), error);
-        let api = Listener::bind(config.api.listen, tls.clone(), (&config.limits).into()).await;
+        let api = Listener::bind(config.api.listen, tls.clone(), limits).await;
         let api = api.map_err(api_error)?;
         let proxy_error = |error| start_error("proxy.listen", error);
         let api = api.with_proxies(&config.proxy).await.map_err(proxy_error)?;
         let pki_error = |error| start_error("pki.listen", error);
         let pki = match config.pki.listen {
-            Some(address) => Some(Listener::bind(address, tls, (&config.limits).into()).await),
+            Some(address) => Some(Listener::bind(address, tls, limits).await),
             None => None,
         };
         let pki = pki.transpose().map_err(pki_error)?;

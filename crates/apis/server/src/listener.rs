@@ -161,7 +161,8 @@ impl Listener {
                 in_use: tls.current(),
                 tls: tls.clone(),
             };
-            let connection_future = acceptor.clone().serve(stream, peer, triggers);
+            // Unboxed, the task would hold its 9 KiB twice: as a capture and in the `select!`.
+            let connection_future = Box::pin(acceptor.clone().serve(stream, peer, triggers));
             let abandon = abandon.clone();
             connections.spawn(async move {
                 let open = conclave_service::metric_definitions::OpenConnection::count();

@@ -15,8 +15,9 @@ pub struct LimitsSection {
     /// Maximum size of a request line and headers, in bytes. Default 16 KiB, at least 8 KiB. Larger requests
     /// get 431.
     pub header_bytes: usize,
-    /// Maximum open connections. Default 4096. Further ones wait in the kernel's accept queue. The node does
-    /// not start if its file descriptor limit is too low for this many.
+    /// Maximum open connections. Default 13312. Further ones wait in the kernel's accept queue. If the file
+    /// descriptor limit is too low, the default is reduced to what fits, but not below 4096. With any other
+    /// value the node then does not start.
     pub connections: usize,
     /// Maximum open connections from one address. Default 512. Further ones are closed immediately. A
     /// configured proxy is exempt, but the clients that it names in PROXY headers are not.
@@ -32,7 +33,7 @@ pub struct LimitsSection {
     /// Default 256 MiB. One principal may use a quarter and all unauthenticated callers together half, or
     /// one response of any size that fits. Further requests get 503 with `Retry-After`.
     pub large_answer_bytes: usize,
-    /// Maximum concurrent audit streams, event streams and backups. Default 4096. One principal may use a
+    /// Maximum concurrent audit streams, event streams and backups. Default 10240. One principal may use a
     /// quarter (at least one). Further ones get 503 with `Retry-After`.
     pub streams: usize,
     /// Rate limit for one principal on this node, in requests per second. Default 10000. Further requests get
@@ -77,12 +78,12 @@ impl Default for LimitsSection {
             value_bytes: 1 << 20,
             body_bytes: 2 << 20,
             header_bytes: 16 << 10,
-            connections: 4_096,
+            connections: 13_312,
             connections_per_source: 512,
             requests_in_flight: 1_024,
             requests_in_flight_per_principal: 128,
             large_answer_bytes: 256 << 20,
-            streams: 4_096,
+            streams: 10_240,
             requests_per_s_per_principal: 10_000,
             unknown_keys_per_s_per_source: 10,
             api_keys: 10_000,

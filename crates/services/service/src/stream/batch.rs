@@ -16,6 +16,7 @@ use conclave_cluster::{
 use conclave_seal::Keyring;
 use conclave_types::name::FullName;
 use std::{io, iter, ops::Range};
+use tokio::time::Instant;
 
 /// Consecutive audit entries.
 pub(super) struct Batch {
@@ -28,6 +29,8 @@ pub(super) struct Batch {
     pub(super) is_all: bool,
     /// Whether the node's grants or revoked certificates changed since the feed's previous batch.
     pub(super) follows_reload: bool,
+    /// A time at which all its entries were already applied.
+    pub(super) read_at: Instant,
     /// The newest data key term among the entries.
     pub(super) key_term: u32,
     /// The concatenated events. They are rendered once and shared by all streams.
@@ -64,6 +67,7 @@ impl Batch {
             kind: StreamKind::Audit,
             is_all: true,
             follows_reload: false,
+            read_at: Instant::now(),
             key_term: 0,
             audit_events: Bytes::new(),
             change_events: Bytes::new(),
@@ -159,6 +163,7 @@ impl Batch {
             kind,
             is_all: page.next.is_none(),
             follows_reload: false,
+            read_at: Instant::now(),
             key_term,
             audit_events: audit_events.into(),
             change_events: change_events.into(),

@@ -27,6 +27,8 @@ struct IndexState {
     by_name: WaiterTable,
     by_prefix: WaiterTable,
     by_lease: WaiterTable,
+    /// The waiters with a client certificate, under the empty key.
+    by_certificate: WaiterTable,
     /// Pairs of [`Interest::due_ms`] and waiter ID.
     by_time: BTreeSet<(u64, u64)>,
 }
@@ -77,6 +79,7 @@ impl WaiterIndex {
             match topic {
                 Topic::Access => state.wake_all(),
                 Topic::Lease(lease) => ids.extend(state.by_lease.get(&lease.0)),
+                Topic::Certificates => ids.extend(state.by_certificate.get(&[])),
                 Topic::Change(name) => {
                     let name = name.as_bytes();
                     ids.extend(state.by_name.get(name));
@@ -153,6 +156,9 @@ impl IndexState {
         for lease in &interest.leases {
             visit(&mut self.by_lease, lease.0.as_slice());
         }
+        if interest.has_certificate {
+            visit(&mut self.by_certificate, &[]);
+        }
     }
 }
 
@@ -199,6 +205,7 @@ mod tests {
         Arc::new(Interest {
             patterns: vec![pattern.to_owned()],
             leases: vec![LEASE],
+            has_certificate: true,
             due_ms: 1_000,
         })
     }
@@ -230,6 +237,7 @@ mod tests {
         let state = index.state();
         assert!(state.waiters.is_empty() && state.by_time.is_empty());
         assert!(state.by_name.0.is_empty() && state.by_prefix.0.is_empty() && state.by_lease.0.is_empty());
+        assert!(state.by_certificate.0.is_empty());
     }
 
     #[test]
@@ -237,6 +245,7 @@ mod tests {
         for (after, time_ms, topic) in [
             (15, 999, Some(Topic::Access)),
             (15, 999, Some(Topic::Lease(LEASE))),
+            (15, 999, Some(Topic::Certificates)),
             (15, 1_000, None),
             (17, 999, None),
         ] {

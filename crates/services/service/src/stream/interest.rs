@@ -12,16 +12,15 @@ use conclave_cluster::{
     state::StateView,
 };
 
-/// Stands for the revocations of all PKI mounts, which any client certificate depends on. No lease has this ID.
-pub(super) const CERTIFICATES: LeaseId = LeaseId(*b"pki-certificates");
-
 /// What an entry means for change streams.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Topic<'e> {
     /// The secret with this name changed.
     Change(&'e str),
     /// This lease changed or was revoked.
     Lease(LeaseId),
+    /// A PKI mount revoked a certificate, on which any client certificate may depend.
+    Certificates,
     /// Any caller's permissions or filter may have changed.
     Access,
 }
@@ -32,6 +31,8 @@ pub(super) struct Interest {
     pub(super) patterns: Vec<String>,
     /// The leases that its credential depends on.
     pub(super) leases: Vec<LeaseId>,
+    /// Whether its credential is a client certificate.
+    pub(super) has_certificate: bool,
     /// The state time from which every entry concerns it.
     pub(super) due_ms: u64,
 }
@@ -65,10 +66,19 @@ impl Interest {
             || batch.last_time_ms() >= self.due_ms
             || batch.under_each_name().any(|record| match topic(record) {
                 Some(Topic::Change(_)) => filter.matches(record),
-                Some(Topic::Lease(lease)) => self.leases.contains(&lease),
-                Some(Topic::Access) => true,
+                Some(topic) => self.affects_caller(topic),
                 None => false,
             })
+    }
+
+    /// Whether an entry with this topic may have changed the permissions of the stream's caller.
+    pub(super) fn affects_caller(&self, topic: Topic<'_>) -> bool {
+        match topic {
+            Topic::Change(_) => false,
+            Topic::Lease(lease) => self.leases.contains(&lease),
+            Topic::Certificates => self.has_certificate,
+            Topic::Access => true,
+        }
     }
 }
 
@@ -90,11 +100,19 @@ impl Batch {
 
 /// Whether a change stream may need an entry's encrypted details. If not, the entry has no topic.
 pub(super) fn needs_details(action: Action, outcome: OutcomeKind) -> bool {
-    outcome == OutcomeKind::Done
-        && !matches!(
-            action,
-            Action::Get | Action::Info | Action::List | Action::Use | Action::Login | Action::Grant
-        )
+    // These only read, prune the audit log or create a lease.
+    let changes_nothing = matches!(
+        action,
+        Action::Get
+            | Action::Info
+            | Action::List
+            | Action::Use
+            | Action::AuditRead
+            | Action::Prune
+            | Action::Login
+            | Action::Grant
+    );
+    outcome == OutcomeKind::Done && !changes_nothing
 }
 
 /// An entry's topic. `None`: it concerns no change stream.
@@ -106,17 +124,8 @@ fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
     let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
     // The state machine ensures that the action matches the operation (rule 13).
     match entry.action {
-        // These only read, prune the audit log or create a lease.
-        Action::Get
-        | Action::Info
-        | Action::List
-        | Action::Use
-        | Action::AuditRead
-        | Action::Prune
-        | Action::Login
-        | Action::Grant => None,
         Action::Revoke if details.is_some_and(|details| details.certificate.is_some()) => {
-            Some(Topic::Lease(CERTIFICATES))
+            Some(Topic::Certificates)
         }
         Action::Redeem | Action::Renew | Action::Refill | Action::Revoke => {
             Some(entry.lease.map_or(Topic::Access, Topic::Lease))
@@ -135,7 +144,7 @@ fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
             Some(_) => None,
             None => Some(Topic::Access),
         },
-        Action::Operate => Some(Topic::Access),
+        _ => Some(Topic::Access),
     }
 }
 
@@ -149,7 +158,10 @@ mod tests {
     #[test]
     fn the_revocation_of_a_certificate_concerns_all_client_certificates() {
         let lease = LeaseId([1; 16]);
-        for (certificate, expected) in [(json!({}), CERTIFICATES), (Value::Null, lease)] {
+        for (certificate, expected) in [
+            (json!({}), Topic::Certificates),
+            (Value::Null, Topic::Lease(lease)),
+        ] {
             let details = json!({
                 "api": "vault", "format": 1, "node": "a", "principal": "cn:a", "remote": "", "request_id": "",
                 "certificate": certificate,
@@ -178,7 +190,7 @@ mod tests {
                 change_event: None,
                 destination: None,
             };
-            assert!(matches!(topic(&record), Some(Topic::Lease(id)) if id == expected));
+            assert_eq!(topic(&record), Some(expected));
         }
     }
 }

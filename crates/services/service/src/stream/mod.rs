@@ -16,9 +16,11 @@
 //! | `reader` | a stream's cursor, over the state and then the feed |
 //! | `filter` | selects the events for a caller |
 //! | `session` | one stream's session, from opening to closing |
+//! | `barrier` | shares read barriers among the sessions |
 //! | `follower` | a cursor for a task of this node |
 //! | `open_streams` | the limit on concurrent streams |
 
+mod barrier;
 mod batch;
 mod event;
 mod feed;
@@ -41,6 +43,7 @@ pub use session::StreamSession;
 pub use source::StreamStart;
 
 use crate::operations::{OperationError, Operations, StreamKind};
+use barrier::SharedBarrier;
 use conclave_cluster::node::Cluster;
 use conclave_config::LimitsSection;
 use conclave_identity::Authenticator;
@@ -57,6 +60,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Streams {
     source: EntrySource,
     feed: Arc<Feed>,
+    barrier: SharedBarrier,
     open: Arc<OpenStreams>,
     /// Audits the closing of streams.
     operations: Arc<Operations>,
@@ -81,6 +85,7 @@ impl Streams {
         Arc::new(Self {
             feed: Arc::new(Feed::new(source.clone(), identifier.clone())),
             source,
+            barrier: SharedBarrier::new(),
             open: OpenStreams::new(limits.streams),
             operations,
             identifier,

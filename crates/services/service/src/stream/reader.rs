@@ -157,6 +157,16 @@ impl NextEntries {
         &self.batch.records[self.returned_count..]
     }
 
+    /// See [`Batch::read_at`].
+    pub(super) fn read_at(&self) -> Instant {
+        self.batch.read_at
+    }
+
+    /// Whether these entries, or pruned ones before them, may have changed the permissions of a stream's caller.
+    pub(super) fn may_affect_caller(&self, interest: &Interest) -> bool {
+        self.pruned_count > 0 || self.batch.topics().any(|topic| interest.affects_caller(topic))
+    }
+
     /// The batch's concatenated events, into which the entries' ranges point.
     pub(super) fn events(&self, kind: StreamKind) -> &Bytes {
         self.batch.events(kind)

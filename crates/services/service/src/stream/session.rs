@@ -3,13 +3,14 @@
 //! A chunk is built only when the client can take it. Before one is sent, the caller is authenticated and
 //! authorized again, at most once a second. If its permissions come from replicated state, no entry written
 //! after they changed is sent under the old ones. A change stream sleeps through the entries that can affect
-//! neither its events nor that check.
+//! neither its events nor that check. While only such entries and changes of secrets have passed, the last decision
+//! on a token or key remains valid, and a shared read barrier and its preconditions confirm it.
 
 use super::{
     Filter, OpenStream, Reader, Streams,
     batch::BatchEntry,
     event::{self, EntryPosition},
-    interest::{CERTIFICATES, Interest},
+    interest::Interest,
     numbering::EventNumbering,
     reader::{NextEntries, Watcher},
 };
@@ -58,6 +59,8 @@ pub struct StreamSession {
     look_due: Instant,
     /// Whether entries may have passed since the last full check of the caller, so that one is needed at `look_due`.
     is_check_pending: bool,
+    /// What it waits for, if that is known and still valid.
+    interest: Option<Arc<Interest>>,
     open: OpenStream,
 }
 
@@ -72,6 +75,8 @@ enum Phase {
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// How often the caller is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A decision is not reused this long before it expires, because clocks differ and a shared barrier has an age.
+const EXPIRY_MARGIN_MS: u64 = 15_000;
 const ONE_YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The timeout for writing an audit entry, and the delay before a retry.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -108,9 +113,10 @@ impl StreamSession {
             sends_positions: false,
             has_position: false,
             phase: Phase::Beginning,
-            heartbeat_due: now + HEARTBEAT_INTERVAL,
+            heartbeat_due: streams.barrier.align(now + HEARTBEAT_INTERVAL),
             look_due: now + CHECK_INTERVAL,
             is_check_pending: true,
+            interest: None,
             open,
         })
     }
@@ -164,13 +170,9 @@ impl StreamSession {
             };
             metric_definitions::count_stream_wakeup();
             self.open.set_position(self.reader.position());
+            let now = Instant::now();
             let next = match next {
-                Ok(next) => {
-                    let has_changes = next
-                        .as_ref()
-                        .is_some_and(|next| next.entries().iter().any(|entry| entry.change_event.is_some()));
-                    self.refresh_permissions(has_changes).await.map(|()| next)
-                }
+                Ok(next) => self.refresh_permissions(next.as_ref(), now).await.map(|()| next),
                 Err(reason) => Err(reason),
             };
             let mut part = match next {
@@ -184,14 +186,13 @@ impl StreamSession {
                 Ok(None) => Bytes::new(),
                 Err(reason) => self.close(reason).into(),
             };
-            let now = Instant::now();
             if part.is_empty() {
                 if now < self.heartbeat_due {
                     continue;
                 }
                 part = event::heartbeat(self.last_event_id()).into();
             }
-            self.heartbeat_due = now + HEARTBEAT_INTERVAL;
+            self.heartbeat_due = streams.barrier.align(Instant::now() + HEARTBEAT_INTERVAL);
             return Some(part);
         }
     }
@@ -201,8 +202,10 @@ impl StreamSession {
         let due = self
             .asks_time
             .map_or(self.heartbeat_due, |check_due| check_due.min(self.heartbeat_due));
-        let interest = self.interest();
-        let watcher = interest.as_ref().map(|interest| Watcher {
+        if self.interest.is_none() {
+            self.interest = self.current_interest();
+        }
+        let watcher = self.interest.as_ref().map(|interest| Watcher {
             interest,
             filter: &self.filter,
             open: &self.open,
@@ -216,10 +219,11 @@ impl StreamSession {
         }
         // State time advances only with a write. If it has passed the end time, this entry closes the stream.
         let deadline = Instant::now() + TIMEOUT;
-        let state_time = self
-            .streams
-            .operations
-            .record_time(&self.caller, self.filter.streamed, deadline);
+        let state_time = Box::pin(self.streams.operations.record_time(
+            &self.caller,
+            self.filter.streamed,
+            deadline,
+        ));
         let remaining = match state_time.await {
             Ok(time_ms) => Duration::from_millis(until_ms.saturating_sub(time_ms)),
             Err(error) => {
@@ -233,10 +237,11 @@ impl StreamSession {
     }
 
     /// What the stream waits for. `None`: every entry.
-    fn interest(&self) -> Option<Arc<Interest>> {
+    fn current_interest(&self) -> Option<Arc<Interest>> {
         let mut interest = Interest {
             patterns: self.filter.name_patterns()?,
             leases: Vec::new(),
+            has_certificate: false,
             due_ms: self.filter.until_ms.unwrap_or(u64::MAX),
         };
         let view = self.streams.source.view();
@@ -253,7 +258,7 @@ impl StreamSession {
                 PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn,
                 Some(certificate),
             ) => {
-                interest.leases.push(CERTIFICATES);
+                interest.has_certificate = true;
                 let not_after = certificate.not_after.duration_since(UNIX_EPOCH).ok()?;
                 view.calendar().state_now_ms(not_after.as_millis() as u64)
             }
@@ -356,21 +361,71 @@ impl StreamSession {
     }
 
     /// Brings the caller's permissions up to date before a batch is filtered.
-    async fn refresh_permissions(&mut self, has_changes: bool) -> Result<(), ClosingReason> {
-        // A token's policies name mounts by path, and its preconditions do not cover the mounts of every namespace.
-        let is_token = self.caller.principal.kind() == PrincipalKind::Token;
-        if has_changes && is_token && self.filter.streamed == StreamKind::Changes {
-            self.look_due = Instant::now();
+    async fn refresh_permissions(
+        &mut self,
+        next: Option<&NextEntries>,
+        now: Instant,
+    ) -> Result<(), ClosingReason> {
+        if self.is_decision_valid(next, now).await? {
+            let grants = self.caller.basis.grants_now().ok_or(ClosingReason::Denied)?;
+            self.adopt_grants(grants)?;
+        } else {
+            self.interest = None;
+            // A token's policies name mounts by path, and its preconditions do not cover the mounts of every namespace.
+            let has_changes =
+                next.is_some_and(|next| next.entries().iter().any(|entry| entry.change_event.is_some()));
+            let is_token = self.caller.principal.kind() == PrincipalKind::Token;
+            if has_changes && is_token && self.filter.streamed == StreamKind::Changes {
+                self.look_due = now;
+            }
+            // Boxed, so that a waiting stream does not hold the memory for it.
+            Box::pin(self.recheck_caller()).await?;
         }
-        self.recheck_caller().await?;
         // For every batch: it may hold the first change in a new mount.
         let names_mounts = self.caller.grants.mount_paths().next().is_some();
         if let Some(mounts) = self.mounts.clone().filter(|_| names_mounts) {
             let grants = self.caller.grants.clone();
-            let resolved_grants = mounts.resolve_grants(&grants, Instant::now() + TIMEOUT).await;
+            let resolved_grants = Box::pin(mounts.resolve_grants(&grants, Instant::now() + TIMEOUT)).await;
             self.caller.grants = resolved_grants.map_err(|error| closing_reason(&error))?;
         }
         Ok(())
+    }
+
+    /// Whether the last decision on the caller's token or key still applies, to these entries or to a heartbeat.
+    async fn is_decision_valid(
+        &self,
+        next: Option<&NextEntries>,
+        now: Instant,
+    ) -> Result<bool, ClosingReason> {
+        let is_reusable = !self.is_check_pending
+            && matches!(
+                self.caller.principal.kind(),
+                PrincipalKind::Token | PrincipalKind::Key
+            )
+            && self.caller.basis.grants_now().is_some()
+            && self.streams.sealer.keyring().is_ok();
+        let Some(interest) = self.interest.as_ref().filter(|_| is_reusable) else {
+            return Ok(false);
+        };
+        let since = match next {
+            Some(next) if !next.may_affect_caller(interest) => next.read_at(),
+            None if now >= self.heartbeat_due => self.heartbeat_due,
+            _ => return Ok(false),
+        };
+        let is_far = |now_ms: u64| now_ms.saturating_add(EXPIRY_MARGIN_MS) < interest.due_ms;
+        // Policies expire by this node's clock or the state time, and leases by the leader's clock.
+        let wall_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        let local_ms = {
+            let view = self.streams.source.view();
+            view.calendar().state_now_ms(wall_ms).max(view.time_ms())
+        };
+        if !is_far(local_ms) {
+            return Ok(false);
+        }
+        let barrier = self.streams.source.read_barrier(Instant::now() + CHECK_INTERVAL);
+        let freshness = self.streams.barrier.confirm(since, barrier).await;
+        let freshness = freshness.ok_or(ClosingReason::Unavailable)?;
+        Ok(is_far(freshness.now_ms()) && self.streams.operations.is_still_authorized(&self.caller))
     }
 
     async fn recheck_caller(&mut self) -> Result<(), ClosingReason> {
@@ -394,6 +449,10 @@ impl StreamSession {
             None if self.caller.principal.kind() == PrincipalKind::Jwt => Ok(self.caller.grants.clone()),
             None => self.reauthenticate(now + CHECK_INTERVAL).await,
         }?;
+        self.adopt_grants(grants)
+    }
+
+    fn adopt_grants(&mut self, grants: Arc<Grants>) -> Result<(), ClosingReason> {
         if !self.filter.streamed.is_allowed(&grants) {
             return Err(ClosingReason::Denied);
         }

@@ -4,7 +4,7 @@ use super::{batch::Batch, numbering::EventNumbering};
 use crate::operations::{OperationError, StreamKind};
 use conclave_audit::CommitmentCache;
 use conclave_cluster::{
-    node::Cluster,
+    node::{Cluster, Freshness},
     state::{AuditFilter, StateView},
 };
 use conclave_process::telemetry::in_current_span;
@@ -54,6 +54,11 @@ impl EntrySource {
     /// The current state.
     pub(super) fn view(&self) -> Arc<StateView> {
         self.cluster.view()
+    }
+
+    /// Waits until everything that is committed is applied. `None` without a quorum.
+    pub(super) async fn read_barrier(&self, deadline: Instant) -> Option<Freshness> {
+        self.cluster.read_barrier(deadline).await.ok()
     }
 
     /// Waits until an index after `applied_index` is applied.
