@@ -28,6 +28,11 @@ enum Command {
     Other(conclave_cli::Command),
 }
 
+conclave_cli_portable::declare_single_commands! {
+    single_server_command;
+    Server(Server),
+}
+
 impl CommandLine {
     /// Parses this process's arguments and runs the command.
     pub fn run_process() -> ExitCode {
@@ -45,6 +50,10 @@ impl Program for CommandLine {
 
     fn starts_users_program(&self) -> bool {
         matches!(self.command, Command::Other(conclave_cli::Command::Run(_)))
+    }
+
+    fn single_command(name: &str) -> Option<fn(clap::Command) -> clap::Command> {
+        single_server_command(name).or_else(|| conclave_cli::Command::single(name))
     }
 
     fn run(self, format: Format) -> Result<(), CliError> {
@@ -90,6 +99,21 @@ mod tests {
                 }
             }
             open.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
+    fn a_command_is_defined_the_same_without_the_others() {
+        let describe = |command: &clap::Command| format!("{:?}", command.clone().display_order(0));
+        for command in CommandLine::command().get_subcommands() {
+            let name = command.get_name();
+            let Some(add_command) = CommandLine::single_command(name) else {
+                assert_eq!(name, "restore");
+                continue;
+            };
+            let program = add_command(clap::Command::new("conclave"));
+            let single: Vec<String> = program.get_subcommands().map(describe).collect();
+            assert!(single == [describe(command)], "{name} differs");
         }
     }
 

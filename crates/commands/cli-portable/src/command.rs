@@ -82,6 +82,27 @@ macro_rules! with_shared_commands {
     };
 }
 
+/// Declares a function like [`Program::single_command`](crate::entry::Program::single_command) for these variants,
+/// which must be written as in the enum of all commands.
+#[macro_export]
+macro_rules! declare_single_commands {
+    ($function:ident; $($(#[$($attribute:tt)*])* $variant:ident($arguments:ty),)*) => {
+        fn $function(name: &str) -> Option<fn(clap::Command) -> clap::Command> {
+            $({
+                #[derive(clap::Subcommand)]
+                #[allow(dead_code, reason = "the enum of all commands receives the arguments")]
+                enum Single {
+                    $(#[$($attribute)*])* $variant($arguments),
+                }
+                if <Single as clap::Subcommand>::has_subcommand(name) {
+                    return Some(<Single as clap::Subcommand>::augment_subcommands);
+                }
+            })*
+            None
+        }
+    };
+}
+
 /// Runs a command of one of these kinds:
 /// - `client` is asynchronous.
 /// - `blocking` is not, but uses the connection's settings.
@@ -115,7 +136,21 @@ macro_rules! declare {
             Backup(backup::Backup),
         }
 
+        declare_single_commands! {
+            single_command;
+            $($(#[$($attribute)*])* $variant($arguments),)*
+            Init(init::Init),
+            Audit(audit::Audit),
+            Cluster(cluster::Cluster),
+            Backup(backup::Backup),
+        }
+
         impl Command {
+            /// See [`Program::single_command`](crate::entry::Program::single_command).
+            pub fn single(name: &str) -> Option<fn(clap::Command) -> clap::Command> {
+                single_command(name)
+            }
+
             /// Runs the command. It is not `async`, so that its futures are compiled only in this crate. `definition`
             /// builds the whole command line, for shell completions and man pages.
             pub fn run(self, format: Format, definition: fn() -> clap::Command) -> Result<(), CliError> {

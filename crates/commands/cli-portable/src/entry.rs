@@ -25,6 +25,10 @@ pub trait Program: Parser {
 
     fn run(self, format: Format) -> Result<(), CliError>;
 
+    /// A function that adds only the top-level command `name` to a command line. Defining all commands takes longer than
+    /// running most of them.
+    fn single_command(name: &str) -> Option<fn(Command) -> Command>;
+
     /// The command line with its complete help.
     fn definition() -> Command {
         help::extend(Self::command())
@@ -32,6 +36,9 @@ pub trait Program: Parser {
 
     /// Matches the arguments. The help is built only if they run no command.
     fn read(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
+        if let Some(matches) = read_single_command::<Self>(arguments) {
+            return Ok(matches);
+        }
         let program = Self::command();
         let line = PreparedLine::new(&program, arguments);
         if let Some(words) = line.with_backup_path(arguments)
@@ -43,6 +50,15 @@ pub trait Program: Parser {
             .try_get_matches_from(&line.words)
             .map_err(|error| explain(error, &line, Self::definition()))
     }
+}
+
+/// Matches a valid line that starts with a command's name. Other lines, the help and errors need all commands.
+fn read_single_command<P: Program>(arguments: &[OsString]) -> Option<ArgMatches> {
+    let name = arguments.iter().skip(1).find(|word| *word != "--json")?;
+    let add_command = P::single_command(name.to_str()?)?;
+    let program = add_command(GlobalOptions::augment_args(Command::new("conclave")));
+    let line = PreparedLine::new(&program, arguments);
+    program.try_get_matches_from(&line.words).ok()
 }
 
 // No doc comment: clap would make it the description of the whole program.

@@ -38,6 +38,10 @@ impl Program for CommandLine {
         matches!(self.command, Command::Run(_))
     }
 
+    fn single_command(name: &str) -> Option<fn(clap::Command) -> clap::Command> {
+        Command::single(name)
+    }
+
     fn run(self, format: Format) -> Result<(), CliError> {
         self.command.run(format, Self::definition)
     }

@@ -38,6 +38,19 @@ use output::Format;
 
 const _: () = assert!(status::NEWEST_STATE_MACHINE_VERSION == NEWEST_STATE_MACHINE_VERSION);
 
+// `restore` is left out, because the name of an existing file can change the meaning of its arguments.
+conclave_cli_portable::declare_single_commands! {
+    single_full_command;
+    Init(init::Init),
+    Audit(audit::Audit),
+    Cluster(cluster::Cluster),
+    Backup(backup::Backup),
+    Dev(dev::Dev),
+    Bench(bench::Bench),
+    Kubernetes(kubernetes::Kubernetes),
+    Config(config::Config),
+}
+
 macro_rules! declare {
     ($($(#[$($attribute:tt)*])* $variant:ident($arguments:ty): $kind:ident,)*) => {
         // No doc comment: clap would make it the description of the whole program.
@@ -56,6 +69,11 @@ macro_rules! declare {
         }
 
         impl Command {
+            /// See [`Program::single_command`](conclave_cli_portable::entry::Program::single_command).
+            pub fn single(name: &str) -> Option<fn(clap::Command) -> clap::Command> {
+                single_full_command(name).or_else(|| Portable::single(name))
+            }
+
             /// Runs the command. It is not `async`, so that its futures are compiled only in this crate. `definition`
             /// builds the whole command line, for shell completions and man pages.
             pub fn run(self, format: Format, definition: fn() -> clap::Command) -> Result<(), CliError> {
