@@ -21,7 +21,7 @@ mod year;
 
 use conclave_testkit::prerequisites::install_blocking;
 use search::Search;
-use std::{env, time::Duration};
+use std::{env, ops::Range, time::Duration};
 
 fn has_counterparts() -> bool {
     ["openldap", "valkey"]
@@ -29,11 +29,22 @@ fn has_counterparts() -> bool {
         .all(|name| install_blocking(name).is_some())
 }
 
+fn run_short_years(seeds: Range<u64>) {
+    if has_counterparts() {
+        let search = Search::run(seeds, 40, Duration::ZERO);
+        search.conclude(Duration::ZERO, false);
+    }
+}
+
 #[test]
 fn a_few_short_years_hold() {
-    if has_counterparts() {
-        let search = Search::run(1..4, 40, Duration::ZERO);
-        search.conclude(Duration::ZERO, false);
+    run_short_years(1..2);
+}
+
+mod slow {
+    #[test]
+    fn the_short_years_of_more_seeds_hold() {
+        super::run_short_years(2..4);
     }
 }
 

@@ -202,9 +202,11 @@ impl Builder {
 
     /// Starts the nodes and returns immediately.
     pub fn launch(self) -> TestCluster {
+        // In memory a sync ends immediately, so a power cut would rarely catch a write that was acknowledged too early.
+        let parent = std::env::var_os("CONCLAVE_DISK_TMPDIR").filter(|_| self.faults);
         let directory = tempfile::Builder::new()
             .prefix("conclave-test-")
-            .tempdir()
+            .tempdir_in(parent.map_or_else(std::env::temp_dir, PathBuf::from))
             .expect("a temporary directory");
         let folder = ClusterDirectory::open(directory.path()).expect("a new directory");
         let ports = Ports::choose(PortChoice::Free, self.options.nodes).expect("free ports");
