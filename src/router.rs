@@ -110,7 +110,10 @@ pub(crate) fn routers(app: Arc<AppState>, backends: Backends) -> Routers {
         .route("/", any(root_handler))
         .fallback(fallback_handler);
     // A task's steps go through all other routes. No API depends on another, so they are connected here.
-    let tasks = native::task_router(apis.clone().with_state(app.clone()));
+    let tasks = native::task_router(
+        apis.clone().with_state(app.clone()),
+        conclave_vault::parse_policy_rules,
+    );
     let api = apis.merge(tasks).with_state(app);
     Routers { api, pki }
 }

@@ -90,6 +90,8 @@ export interface UndoReport {
   /** The objects that changed since. */
   conflicts: UndoObstacle[];
   obstacles: UndoObstacle[];
+  /** Why none of the steps can be executed. */
+  refusal?: string;
   warnings: string[];
   access_changes?: AccessChanges;
   /** The time for one request ran out. Another with this plan executes the remaining steps. */

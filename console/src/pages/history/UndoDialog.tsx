@@ -69,7 +69,8 @@ export function UndoDialog({ change, filters, onChanged, onClose }: UndoProps) {
     plan.reload();
   }
   const planned = plan.isLoading ? undefined : plan.data;
-  const canExecute = !result && !!planned?.steps.length && (planned.conflicts.length === 0 || skipsChanged);
+  const canExecute =
+    !result && !!planned?.steps.length && !planned.refusal && (planned.conflicts.length === 0 || skipsChanged);
   const close = () => executing.isRunning || onClose();
   const selection = describeSelection(filters);
   const isFinished = !!result && !executing.isRunning;
@@ -125,6 +126,11 @@ export function UndoDialog({ change, filters, onChanged, onClose }: UndoProps) {
                 </Checkbox>
               )}
               <Obstacles title="Cannot be undone" obstacles={report.obstacles} onFollow={onClose} />
+              {report.refusal && (
+                <Banner tone="danger" title="The steps have no safe order">
+                  <Sentence text={report.refusal} />
+                </Banner>
+              )}
               <Notices items={report.warnings} />
               <GainsAndLosses preview={report.access_changes} />
               <Steps steps={report.steps} isPlan={!result} />

@@ -1,7 +1,7 @@
 //! The interface between a task and the node that runs it.
 
 use crate::TaskError;
-use conclave_proto::cluster_settings::CLUSTER_SETTINGS;
+use conclave_proto::{cluster_settings::CLUSTER_SETTINGS, tasks::undo::ParsedRule};
 use conclave_vault_client::{Reason, Response};
 use futures::future::BoxFuture;
 use http::{Method, StatusCode};
@@ -10,6 +10,9 @@ use zeroize::Zeroizing;
 /// The node that runs one task for one caller.
 pub trait Node: Send + Sync {
     fn facts(&self) -> &Facts;
+
+    /// The rules of a policy. `None` if it is invalid, or has rules that expire.
+    fn parse_policy(&self, text: &str) -> Option<Vec<ParsedRule>>;
 
     /// Whether the mount at this path in the task's namespace may use the node's AWS identity.
     fn allows_cloud_identity(&self, mount_path: &str) -> bool;

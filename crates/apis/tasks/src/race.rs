@@ -10,15 +10,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: usize = 25;
 
 /// Runs a task, and once more if it lost a race before it changed anything. The new plan checks what the winner created.
-pub(crate) fn replanning<R: Clone + Send + 'static, T: Send + 'static>(
+pub(crate) fn replanning<R: Clone + Send + 'static, T: Send + 'static, F>(
     api: Api,
     request: R,
-    task: fn(Api, R) -> BoxFuture<'static, Result<T, TaskError>>,
-) -> BoxFuture<'static, Result<T, TaskError>> {
+    task: fn(Api, R) -> F,
+) -> BoxFuture<'static, Result<T, TaskError>>
+where
+    F: Future<Output = Result<T, TaskError>> + Send + 'static,
+{
     async move {
-        let first_attempt = task(api.clone(), request.clone());
+        let first_attempt = task(api.clone(), request.clone()).boxed();
         match first_attempt.await {
-            Err(error) if error.is_lost_race() => task(api, request).await,
+            Err(error) if error.is_lost_race() => task(api, request).boxed().await,
             result => result,
         }
     }

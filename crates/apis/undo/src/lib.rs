@@ -41,7 +41,9 @@ pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoRep
             .boxed()
             .await?;
         drop(timelines);
-        let writes = configuration::order_writes(&api, &objects).boxed().await?;
+        let writes = configuration::order_writes(&api, &objects, &mut report)
+            .boxed()
+            .await?;
         report.plan = digest(&objects, &secrets);
         report
             .steps
@@ -106,6 +108,11 @@ fn check_approval(request: &UndoRequest, report: &UndoReport) -> Result<(), Task
         return Err(TaskError::conflict(format!(
             "nothing was changed, because {}: {}",
             conflict.subject, conflict.reason
+        )));
+    }
+    if let Some(reason) = &report.refusal {
+        return Err(TaskError::conflict(format!(
+            "nothing was changed, because {reason}"
         )));
     }
     match request.plan.as_ref() == Some(&report.plan) {

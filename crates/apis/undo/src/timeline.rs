@@ -59,6 +59,7 @@ struct Events {
     objects: Vec<Entry<ConfigurationEvent>>,
     gaps: Vec<HistoryGap>,
     is_restricted: bool,
+    has_hidden_events: bool,
     hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -87,6 +88,19 @@ impl Timelines {
                 "no change {change} was found among the selected objects that you may see"
             )));
         };
+        let has_name = request.secrets.iter().any(|filter| filter.name.is_some())
+            || request
+                .configuration
+                .iter()
+                .any(|filter| filter.name.is_some() || filter.object.is_some());
+        // History does not confirm that a hidden object has this name.
+        let may_be_hidden = has_name && selected.is_restricted && starts == [None, None];
+        if selected.has_hidden_events || may_be_hidden {
+            let reason = "the plan lacks any that changed; ask someone who may read them, or who has `audit`";
+            report
+                .obstacles
+                .push(obstacle("objects that you may not read", reason));
+        }
         selected.report_omissions(since_ms, change, report)?;
         let since = HistoryQuery {
             since_ms: Some(since_ms),
@@ -197,26 +211,6 @@ pub(super) async fn object_events(
     Ok(entries.into_iter().map(|entry| entry.event).collect())
 }
 
-/// The same for the secrets that had this name.
-pub(super) async fn secret_events(
-    api: &Api,
-    location: &Location,
-    name: &str,
-    since_ms: u64,
-) -> Result<Vec<SecretEvent>, TaskError> {
-    let query = HistoryQuery {
-        since_ms: Some(since_ms),
-        secrets: Some(SecretFilter {
-            location: location.clone(),
-            name: Some(name.to_owned()),
-            prefix: String::new(),
-        }),
-        ..HistoryQuery::default()
-    };
-    let entries = Events::read(api, query, None).await?.secrets;
-    Ok(entries.into_iter().map(|entry| entry.event).collect())
-}
-
 impl Events {
     /// Without `selected_change`, all events are selected.
     async fn read(
@@ -279,6 +273,7 @@ impl Events {
             for (id, parent_ids) in page.hidden_parents {
                 events.hidden_parents.entry(id).or_default().extend(parent_ids);
             }
+            events.has_hidden_events |= page.has_hidden_events;
             bytes += reply.body().len();
             if events.secrets.len() + events.objects.len() > EVENTS_MAX || bytes > RESPONSE_BYTES_MAX {
                 let message = "nothing was changed, because too much has happened since; select fewer objects, as with --prefix";
@@ -300,10 +295,6 @@ impl Events {
         change: Option<&str>,
         report: &mut UndoReport,
     ) -> Result<(), TaskError> {
-        if self.is_restricted {
-            let warning = "You lack `audit`, so the plan has only the objects that you may read now.";
-            report.warnings.push(warning.to_owned());
-        }
         for gap in self.gaps.iter().filter(|gap| gap.until_ms > since_ms) {
             let is_harmless = match gap.cause.as_str() {
                 // A restore discards the changes together with their history.

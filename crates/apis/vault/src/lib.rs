@@ -75,6 +75,7 @@ pub mod tools;
 pub mod version;
 pub mod wrapping;
 
+pub use conclave_vault_permissions::policies::outline::parse_policy_rules;
 use conclave_vault_wire::audit_path;
 pub use conclave_vault_wire::{body, cors, envelope, errors, fields, lease_id, paths, query, setting, times};
 pub use entry::{StatusRoutes, pki_responder, responder};

@@ -161,6 +161,9 @@ pub struct HistoryPage {
     /// Whether the caller lacks `audit`. The page then has only the objects that the caller may read now, and only the
     /// caller's own changes have an author.
     pub is_restricted: bool,
+    /// Whether the query may select events in this stretch that the caller may not see. It is false for a query by name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_hidden_events: bool,
     /// By the ID of a group that the caller may read: the IDs of the parents that lost it in this stretch, and whose events
     /// are hidden. A read of a group shows the IDs of its parents too.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -425,6 +425,10 @@ pub struct VersionsRequest {
     /// or older rejects it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cas: Option<u32>,
+    /// An undeletion then restores only the secret with this ID in history, whose deletion is scheduled. It excludes
+    /// `versions`. A node of release 0.4 or older rejects it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_id: Option<String>,
 }
 
 /// The versions that a request changed.

@@ -99,7 +99,7 @@ impl Undo {
     ) -> Result<(), CliError> {
         plan.warnings.iter().for_each(|warning| format.warn(warning));
         let is_blocked = !plan.conflicts.is_empty() && !self.skip_changed;
-        if self.dry_run || is_blocked || plan.steps.is_empty() {
+        if self.dry_run || is_blocked || plan.refusal.is_some() || plan.steps.is_empty() {
             format.print(&plan, || plan_text(&plan))?;
             if is_blocked {
                 return Err(ClientError::Invalid(format!(
@@ -107,6 +107,9 @@ impl Undo {
                     objects(plan.conflicts.len())
                 ))
                 .into());
+            }
+            if let Some(reason) = &plan.refusal {
+                return Err(ClientError::Invalid(format!("nothing was changed, because {reason}")).into());
             }
             return require_complete(&plan);
         }

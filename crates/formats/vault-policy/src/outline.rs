@@ -33,6 +33,16 @@ impl Policy {
         });
         outlines.collect()
     }
+
+    /// Like [`Self::outline`]. `None` if that would mislead, because a rule expires, or looks like a deny rule and is none.
+    pub fn lasting_outline(&self) -> Option<Vec<RuleOutline>> {
+        let outlines = self.outline();
+        let is_faithful = self.rules.iter().zip(&outlines).all(|(rule, outline)| {
+            let looks_denying = outline.is_restrictive && outline.capabilities.is_empty();
+            rule.until_ms.is_none() && looks_denying == matches!(rule.rule, Rule::Deny)
+        });
+        is_faithful.then_some(outlines)
+    }
 }
 
 impl RuleOutline {

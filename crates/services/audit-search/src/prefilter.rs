@@ -6,7 +6,7 @@ use crate::{
     selector::{KeyMatch, Selector},
 };
 use conclave_audit::AuditEntry;
-use conclave_cluster::model::{Action, AuditRecord, NameHmac, NameKey};
+use conclave_cluster::model::{Action, AuditRecord, NameHmac, NameKey, OutcomeKind};
 use conclave_proto::identity::AuditIdentity;
 use conclave_seal::Keyring;
 use std::collections::HashSet;
@@ -66,15 +66,18 @@ impl<'a> Prefilter<'a> {
 
     /// Whether an entry can match, judging by its unencrypted part.
     pub(crate) fn may_match(&self, record: &AuditRecord) -> bool {
+        // A move has the key of the old name, and also matches by the new one.
+        let is_move = record.action == Action::Move && record.outcome == OutcomeKind::Done;
         let is_elsewhere = |key: NameKey| {
-            self.other_stores.contains(&(key.namespace, key.store)) || self.other_names.contains(&key)
+            self.other_stores.contains(&(key.namespace, key.store))
+                || (!is_move && self.other_names.contains(&key))
         };
         // Any caller may have created the selected token.
         let may_create_token = matches!(record.action, Action::Grant | Action::Login);
         let key_match = self.key_match(record);
         self.selector
             .matches_plaintext(record.time_ms, record.action, record.outcome)
-            && (self.names.is_none() || key_match.location || may_be_aggregated(record))
+            && (self.names.is_none() || key_match.location || is_move || may_be_aggregated(record))
             && (self.principals.is_none() || key_match.principal)
             && !record.place.is_some_and(is_elsewhere)
             && (may_create_token || !self.other_principals.contains(&record.principal))
@@ -82,7 +85,12 @@ impl<'a> Prefilter<'a> {
 
     /// Whether a decrypted entry matches. If not, remembers why, as far as that applies to other entries.
     pub(crate) fn matches(&mut self, record: &AuditRecord, entry: &AuditEntry) -> bool {
-        if self.selector.matches_given(entry, self.key_match(record)) {
+        let key_match = self.key_match(record);
+        if self.selector.matches_given(entry, key_match)
+            || entry
+                .under_new_name()
+                .is_some_and(|entry| self.selector.matches_given(&entry, key_match))
+        {
             return true;
         }
         // Forged details must not hide the other entries of a secret or caller.

@@ -453,7 +453,13 @@ impl Scan<'_> {
             outcome: Some(OutcomeKind::Denied),
             ..filter.clone()
         });
-        Ok(by_name.chain(denials).collect())
+        // A move is indexed by the old name only.
+        let has_moves = self.selector.selects_kind(Action::Move, OutcomeKind::Done);
+        let moves = filters.iter().filter(|_| has_moves).map(|filter| AuditFilter {
+            actions: vec![Action::Move],
+            ..filter.clone()
+        });
+        Ok(by_name.chain(denials).chain(moves).collect())
     }
 
     /// The principals and identities under which all matching entries are indexed, if those are known.

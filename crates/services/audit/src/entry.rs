@@ -44,6 +44,23 @@ pub struct AuditEntry {
 }
 
 impl AuditEntry {
+    /// A copy of a move's entry that names the destination. The entry has that only in its detail, as `to NAME` or
+    /// `to STORE: NAME`. A secret never moves to another store.
+    pub fn under_new_name(&self) -> Option<Self> {
+        if self.action != Action::Move || self.outcome != OutcomeKind::Done {
+            return None;
+        }
+        let mut entry = self.clone();
+        let details = entry.plain.as_mut().ok()?.as_mut()?;
+        let prefix = match details.store_path()?.store_field() {
+            Some(store) => format!("to {store}: "),
+            None => "to ".to_owned(),
+        };
+        let name = details.detail.as_deref()?.strip_prefix(prefix.as_str())?;
+        details.name = Some(name.to_owned());
+        Some(entry)
+    }
+
     /// Decrypts entries and checks each for forgery.
     pub fn open_all(
         view: &StateView,

@@ -313,6 +313,8 @@ async fn no_step_lifts_a_restriction_early() {
     let undo = change([("f", ada), ("g", ada)]);
     let id = last_id(&admin);
     admin.expect(&undo, 5, &["nothing was changed", "Make the changes yourself"]);
+    let plan = ["group f: change it back", "Make the changes yourself"];
+    admin.expect(&format!("{undo} --dry-run"), 5, &plan);
     lead.expect(&undo, 5, &["nothing was changed", "sys/policies/acl/no-pay"]);
     assert_eq!(last_id(&admin), id);
     for name in ["f", "g"] {
@@ -349,4 +351,41 @@ async fn only_a_group_that_an_undo_created_succeeds_a_deleted_one() {
     admin.expect(&undo, 1, &[REJECTION]);
     admin.succeed("api delete identity/group/name/hr --yes");
     admin.expect(&undo, 0, &["group kid: add its members", "Changed 2 objects"]);
+}
+
+#[tokio::test]
+async fn no_step_exposes_anything_to_a_token_with_its_own_policies() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let ada = prepare_restrictions(&admin);
+    let write = |name: &str, rules: &[(&str, &str)]| {
+        let rules = rules.iter().map(|(path, capability)| {
+            format!("path \"secret/data/{path}\" {{ capabilities = [\"{capability}\"] }}\n")
+        });
+        admin.succeed_with(&format!("policy write {name} -"), String::from_iter(rules));
+    };
+    let undo_since = |time: &str| format!("undo --to {time} --kind configuration --delete-new --yes");
+
+    write("a", &[("web/key", "deny")]);
+    let undo = undo_since(&start_of_last_change(&admin));
+    write("b", &[("web/*", "read")]);
+    admin.succeed(&undo);
+    assert_eq!(of_last_events(&admin, "subject"), ["policy b", "policy a"]);
+
+    // Ada's token may have the policy directly.
+    write_group(&admin, "g", "policies=no-web");
+    write("c", &[("web/*", "read")]);
+    let undo = undo_since(&start_of_last_change(&admin));
+    write_group(&admin, "g", &ada);
+    admin.succeed(&undo);
+    assert_eq!(of_last_events(&admin, "subject"), ["policy c", "group g"]);
+
+    // Each of these denies something that the other allows.
+    write("d", &[("web/*", "read"), ("pay/key", "deny")]);
+    let undo = undo_since(&start_of_last_change(&admin));
+    write("e", &[("pay/*", "read"), ("web/key", "deny")]);
+    admin.expect(&undo, 0, &["interim text", "Changed 2 objects"]);
+    let subjects = ["policy d", "policy e", "policy d", "policy e"];
+    assert_eq!(of_last_events(&admin, "subject"), subjects);
+    admin.expect("policy show d", 3, &[]);
 }

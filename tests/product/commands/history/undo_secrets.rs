@@ -321,3 +321,40 @@ async fn plans_show_a_published_secret_as_blocked() {
     admin.expect(&format!("{undo} --yes"), 1, &["Changed 40 objects"]);
     assert_eq!(admin.succeed("get app/db"), published);
 }
+
+#[tokio::test]
+async fn an_undo_that_omits_hidden_secrets_is_incomplete() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let all = "read list update delete";
+    let editor = admin.with_rules("editor", &[("secret/+/app/K0", all), ("secret/+/own/*", all)]);
+    let id = import(&admin, 2, "new");
+    let time = start_of_last_change(&admin);
+    let expected = ["Changed 1 object", "objects that you may not read"];
+    let printed = editor.expect(&format!("undo {id} --yes"), 1, &expected);
+    assert!(!printed.contains("app/K1"), "{printed}");
+    editor.expect(
+        &format!("undo --to {time} --prefix own/ --yes"),
+        0,
+        &["nothing to undo"],
+    );
+    for guess in ["app/", "none/"] {
+        editor.expect(
+            &format!("undo --to {time} --prefix {guess} --yes"),
+            1,
+            &expected[1..],
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_scheduled_deletion_is_undone() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (admin, scaleway) = (Cli::administrator(&cluster), Scaleway::full(&cluster).await);
+    let secret = scaleway.create("db", json!({"path": "/app"})).await;
+    let id = secret["id"].as_str().expect("an ID");
+    scaleway.add(id, b"old").await;
+    scaleway.delete(&format!("secrets/{id}")).await.expect(204);
+    admin.succeed(&format!("undo {} --yes", last_id(&admin)));
+    assert_eq!(admin.succeed("get app/db"), "old");
+}

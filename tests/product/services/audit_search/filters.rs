@@ -114,6 +114,11 @@ async fn a_renamed_or_unknown_secret_is_labelled() {
     reads(&cluster, json!({"secret": "new"}))
         .await
         .assert_notice("was named old");
+    for name in ["old", "new", "ne*"] {
+        let request = request(json!({"secret": name, "actions": ["move"]}));
+        let moves = all_pages(&cluster, request).await.expect("a search");
+        assert_eq!(moves.paths(), ["secret/old"], "{name}");
+    }
     reads(&cluster, json!({"secret": "=never"}))
         .await
         .assert_notice("has ever been used");

@@ -201,3 +201,18 @@ async fn the_crud_api_has_history() {
     ];
     assert_events(&cluster, "crud", &expected).await;
 }
+
+#[tokio::test]
+async fn an_undeletion_by_id_spares_a_namesake() {
+    let (cluster, _) = start().await;
+    for (route, mut body, status) in [
+        ("put", json!({"value": "YQ==", "activate": true}), 200),
+        ("soft-delete", json!({"versions": [1]}), 200),
+        ("undelete", json!({"deleted_id": "00".repeat(16)}), 404),
+    ] {
+        body["secret"] = "db".into();
+        as_administrator(&cluster, &format!("store/{route}"), body)
+            .await
+            .expect(status);
+    }
+}

@@ -46,6 +46,8 @@ pub(super) struct EventFilter<'a> {
     pub(super) selection: HistorySelection,
     /// `None` if the caller has `audit`, and so sees everything.
     restriction: Option<Restriction>,
+    /// See [`conclave_proto::history::HistoryPage::has_hidden_events`]. It must not confirm a name that the caller guesses.
+    pub(super) has_hidden_events: bool,
     /// See [`conclave_proto::history::HistoryPage::hidden_parents`].
     pub(super) hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
@@ -131,6 +133,7 @@ impl<'a> EventFilter<'a> {
                 is_readable,
                 visible_secrets: BTreeMap::new(),
             }),
+            has_hidden_events: false,
             hidden_parents: BTreeMap::new(),
         })
     }
@@ -146,6 +149,10 @@ impl<'a> EventFilter<'a> {
                 ..
             } => (name, new_name, present_name),
         };
+        if self.restriction.is_some() && !self.has_hidden_events {
+            let names = [present_name.as_ref(), new_name.as_ref(), Some(&*name)];
+            self.has_hidden_events = self.may_miss_secret(names).await?;
+        }
         // A hidden name is replaced by the present one, so only that can select the event in its place.
         if !self.selects_any([Some(&*name), new_name.as_ref(), present_name.as_ref()]) {
             return Ok(false);
@@ -166,6 +173,34 @@ impl<'a> EventFilter<'a> {
             *name = new_name.take().unwrap_or(present_name);
         }
         Ok(self.selects_any([Some(&*name), new_name.as_ref(), None]))
+    }
+
+    /// Whether a secret with these names, newest first, is hidden and counts as selected. A prefix counts only up to its last
+    /// slash, and only if the caller may see that directory.
+    async fn may_miss_secret(&mut self, names: [Option<&FullName>; 3]) -> Result<bool, OperationError> {
+        let query = self.query;
+        let Some(name) = names.into_iter().flatten().next() else {
+            return Ok(false);
+        };
+        if let Some(filter) = &query.secrets {
+            if filter.name.is_some() {
+                return Ok(false);
+            }
+            let directory = filter.prefix.trim_end_matches(|character: char| character != '/');
+            let is_inside = names
+                .into_iter()
+                .flatten()
+                .any(|name| name.name.as_str().starts_with(directory));
+            if !is_inside {
+                let Ok(sample) = SecretName::copy_of(&format!("{directory}_")) else {
+                    return Ok(false);
+                };
+                if self.may_see_secret(&name.store_path().secret(sample)).await? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(!self.may_see_secret(name).await?)
     }
 
     fn selects_any(&self, names: [Option<&FullName>; 3]) -> bool {
@@ -222,7 +257,13 @@ impl<'a> EventFilter<'a> {
         let Some(restriction) = &self.restriction else {
             return is_selected;
         };
+        let counts_if_hidden = self.query.configuration.as_ref().is_none_or(|filter| {
+            filter.name.is_none()
+                && filter.object.is_none()
+                && filter.kind.as_ref().is_none_or(|kind| *kind == object.kind)
+        });
         let Some(namespace) = location.namespace else {
+            self.has_hidden_events |= counts_if_hidden;
             return false;
         };
         let is_readable = |path: &str| (restriction.is_readable)(namespace, path);
@@ -235,6 +276,7 @@ impl<'a> EventFilter<'a> {
         if paths.any(|path| is_readable(path.as_str())) {
             return is_selected;
         }
+        self.has_hidden_events |= counts_if_hidden;
         if let Some(parent_id) = object.path.strip_prefix(GROUP_BY_ID)
             && let Some(groups) = object.difference.members.get("member_group_ids")
         {

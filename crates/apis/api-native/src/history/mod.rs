@@ -71,6 +71,7 @@ pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
         next: cursor.map(page::format_cursor),
         gaps,
         is_restricted: reader.is_restricted,
+        has_hidden_events: filter.has_hidden_events,
         hidden_parents: filter.hidden_parents,
     }))
 }

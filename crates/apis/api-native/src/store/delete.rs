@@ -78,12 +78,16 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
     if request.cas.is_some() && versions.is_empty() {
         return Err(invalid_field("cas", "needs `versions`"));
     }
+    let deleted_id = request.deleted_id.as_deref();
+    if deleted_id.is_some() && !versions.is_empty() {
+        return Err(invalid_field("deleted_id", "cannot be combined with `versions`"));
+    }
     let mount = KvMount::resolve(&call, &request.location, Action::Restore, &request.secret).await?;
     // A KV v1 mount has no versions to undelete, but an import may have scheduled a secret's deletion.
-    if mount.kind == MountKind::KvV1 && versions.is_empty() {
+    if deleted_id.is_some() || (mount.kind == MountKind::KvV1 && versions.is_empty()) {
         let secret = mount.authorize(&name, SecretAccess::Undelete(&versions)).await?;
-        match Box::pin(restore(&call, &mount, &secret)).await {
-            Err(OperationError::NotFound) => {}
+        match Box::pin(restore(&call, &mount, &secret, deleted_id)).await {
+            Err(OperationError::NotFound) if deleted_id.is_none() => {}
             restore_result => return restore_result.map_err(|error| mount.error(error, &request.secret)),
         }
     }
@@ -107,18 +111,20 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
     {
         Ok(after) => Ok(changed_among(&versions, &before.states, &after)),
         Err(OperationError::NotFound) if request.versions.is_empty() => {
-            Box::pin(restore(&call, &mount, &secret)).await
+            Box::pin(restore(&call, &mount, &secret, None)).await
         }
         Err(error) => Err(error),
     };
     response.map_err(|error| mount.error(error, &request.secret))
 }
 
-/// Restores the secret of this name whose deletion was scheduled last. Finding it is a listing, which requires `info`.
+/// Restores the secret of this name that has `id`, or otherwise whose deletion was scheduled last. Finding it is a listing,
+/// which requires `info`.
 async fn restore(
     call: &Call,
     mount: &KvMount<'_>,
     secret: &AuthorizedSecret,
+    id: Option<&str>,
 ) -> Result<Json<VersionsChanged>, OperationError> {
     let (folder, name) = Folder::of(&secret.name.name).ok_or(OperationError::NotFound)?;
     let selection = Selection {
@@ -139,6 +145,7 @@ async fn restore(
     let latest = page
         .secrets
         .iter()
+        .filter(|candidate| id.is_none_or(|id| id == hex::encode(candidate.secret.0)))
         .max_by_key(|candidate| candidate.deletion.map(|deletion| deletion.since_ms));
     let target = Target::Id {
         secret: latest.ok_or(OperationError::NotFound)?.secret,

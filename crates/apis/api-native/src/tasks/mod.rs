@@ -15,6 +15,7 @@ use axum::{
 };
 use conclave_api::{ApiResponse, AppState, middleware::Routes};
 use conclave_cluster::model::Action;
+use conclave_proto::tasks::undo::PolicyParser;
 use conclave_service::operations::ApiKind;
 use conclave_tasks::{Api, TaskError};
 use conclave_types::plaintext;
@@ -26,7 +27,7 @@ use std::sync::Arc;
 use steps::{StepSender, TaskNeeds, TaskRuntime};
 
 /// The routes of the tasks. `apis` serves their steps, and must not have these routes.
-pub fn task_router(apis: Router) -> Router<Arc<AppState>> {
+pub fn task_router(apis: Router, parse_policy: PolicyParser) -> Router<Arc<AppState>> {
     let routes = Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response);
     let routes = add_people_routes(add_setup_routes(routes));
     let routes = routes.route(
@@ -34,7 +35,7 @@ pub fn task_router(apis: Router) -> Router<Arc<AppState>> {
         Action::Restore,
         handler(undo, TaskNeeds::AnyCredential),
     );
-    Router::from(routes).layer(Extension(Arc::new(TaskRuntime::new(apis))))
+    Router::from(routes).layer(Extension(Arc::new(TaskRuntime::new(apis, parse_policy))))
 }
 
 /// Single sign-on, teams, applications, CAs and databases.

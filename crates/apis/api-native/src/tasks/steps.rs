@@ -17,7 +17,10 @@ use conclave_proto::{
     history::{CHANGE_HEADER, ChangeLabel, IF_STATE_HEADER},
     messages::ErrorCode,
     session::SESSION_HEADER,
-    tasks::NAMESPACE_HEADER,
+    tasks::{
+        NAMESPACE_HEADER,
+        undo::{ParsedRule, PolicyParser},
+    },
 };
 use conclave_server::{RequestContext, request_authority};
 use conclave_tasks::{
@@ -56,6 +59,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// What the tasks of one node share.
 pub(super) struct TaskRuntime {
     apis: Router,
+    parse_policy: PolicyParser,
     waiting_tasks: Semaphore,
 }
 
@@ -81,9 +85,10 @@ pub(super) struct StepSender {
 }
 
 impl TaskRuntime {
-    pub(super) fn new(apis: Router) -> Self {
+    pub(super) fn new(apis: Router, parse_policy: PolicyParser) -> Self {
         Self {
             apis,
+            parse_policy,
             waiting_tasks: Semaphore::new(WAITING_TASKS_MAX),
         }
     }
@@ -253,6 +258,10 @@ impl StepSender {
 impl Node for StepSender {
     fn facts(&self) -> &Facts {
         &self.facts
+    }
+
+    fn parse_policy(&self, text: &str) -> Option<Vec<ParsedRule>> {
+        (self.runtime.parse_policy)(text)
     }
 
     fn allows_cloud_identity(&self, mount_path: &str) -> bool {

@@ -40,15 +40,12 @@ use provider::LoginNeeds;
 use snippets::SnippetContext;
 
 pub async fn add(api: Api, request: AppRequest) -> Result<AppResult, TaskError> {
-    replanning(api, request, |api, request| {
-        async move { write(&api, request, Expectation::New).boxed().await }.boxed()
-    })
-    .await
+    replanning(api, request, |api, request| write(api, request, Expectation::New)).await
 }
 
 pub async fn change(api: Api, request: AppRequest) -> Result<AppResult, TaskError> {
     replanning(api, request, |api, request| {
-        async move { write(&api, request, Expectation::Existing).boxed().await }.boxed()
+        write(api, request, Expectation::Existing)
     })
     .await
 }
@@ -128,7 +125,8 @@ pub async fn show(api: Api, request: ShowAppRequest) -> Result<AppDetails, TaskE
     Ok(context.details(app, role_id))
 }
 
-async fn write(api: &Api, request: AppRequest, expectation: Expectation) -> Result<AppResult, TaskError> {
+async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Result<AppResult, TaskError> {
+    let api = &api;
     let setup = SetupName::new(SetupKind::App, &request.name)?;
     let login = role::validate(request.login, api.facts())?;
     let requested_path = request.auth_path.as_deref().map(input::auth_path).transpose()?;

@@ -38,10 +38,7 @@ use settings::StoredSso;
 const DESCRIPTION: &str = "Single sign-on (conclave sso)";
 
 pub async fn set_up(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
-    replanning(api, request, |api, request| {
-        async move { write(&api, request).boxed().await }.boxed()
-    })
-    .await
+    replanning(api, request, write).await
 }
 
 pub async fn show(api: Api, _: EmptyRequest) -> Result<Sso, TaskError> {
@@ -91,7 +88,8 @@ async fn mount_to_remove(
     Ok(marked.pop().filter(|_| marked.is_empty()))
 }
 
-async fn write(api: &Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
+async fn write(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
+    let api = &api;
     let mut stored = StoredSso::from_request(&request, api.facts())?;
     let mut plan = Plan::begin(api, SetupName::sso(), request.dry_run).await?;
     plan.require_revision(request.revision.as_deref());

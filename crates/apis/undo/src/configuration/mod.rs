@@ -8,7 +8,7 @@
 //! | `setups` | keeps the objects of a team, an application or single sign-on together |
 //! | `access` | who gains and who loses what |
 //! | `graph` | who has which policies, and how a write changes that |
-//! | `exposure` | whether someone's rules between two writes may allow too much |
+//! | `exposure` | whether someone's rules between two writes may allow too much; interim policies |
 //! | `order` | the order of the writes |
 //! | `execution` | the writes, and their verification |
 
@@ -315,11 +315,14 @@ async fn examine(
         member_id: None,
         has_successor: false,
     };
-    let has_changed = !is_on_the_way(
-        step.current.as_ref(),
-        writable(&left.difference.after).as_ref(),
-        step.target.as_ref(),
-    ) || timeline.interleaved().next().is_some()
+    let left = writable(&left.difference.after);
+    let has_interim_text = step.kind == "policy"
+        && step.current != left
+        && step.current.is_some()
+        && step.current == exposure::interim_policy(api, left.as_ref(), step.target.as_ref());
+    let has_changed = !(has_interim_text
+        || is_on_the_way(step.current.as_ref(), left.as_ref(), step.target.as_ref()))
+        || timeline.interleaved().next().is_some()
         || members::net_changes(timeline.others())
             .keys()
             .any(|member| !member_changes.contains_key(member));

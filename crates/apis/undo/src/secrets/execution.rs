@@ -6,9 +6,8 @@ use super::{
     goal::Action,
     observation::{describe, observe},
 };
-use crate::{is_done, record_failure, timeline::secret_events};
+use crate::{is_done, record_failure};
 use conclave_proto::{
-    history::SecretAction,
     messages::ErrorCode,
     store::STATE_CHANGED,
     tasks::undo::{UndoStep, UndoStepState},
@@ -64,10 +63,7 @@ async fn execute_step(api: &Api, step: &SecretStep) -> Result<(), TaskError> {
         let mut body = json!({ "location": step.location, "secret": step.name });
         let route = match action {
             Action::Restore => {
-                // The route would undelete a version of a namesake.
-                if describe(api, &step.location, &step.name).await?.is_some() {
-                    return Err(TaskError::conflict(STATE_CHANGED));
-                }
+                body["deleted_id"] = json!(step.id);
                 "store/undelete"
             }
             Action::Undelete { versions, active } => {
@@ -100,22 +96,8 @@ async fn execute_step(api: &Api, step: &SecretStep) -> Result<(), TaskError> {
                 .await
                 .map_err(|_| error)?;
         }
-        if matches!(action, Action::Restore) {
-            require_restored(api, step).await?;
-        }
     }
     Ok(())
-}
-
-/// Fails if the request reached a namesake that appeared just before it. Only history has a secret's ID.
-async fn require_restored(api: &Api, step: &SecretStep) -> Result<(), TaskError> {
-    let events = secret_events(api, &step.location, &step.name, step.state_ms).await?;
-    match events.iter().rfind(|event| event.id == step.id) {
-        Some(event) if event.action != SecretAction::ScheduleDeletion => Ok(()),
-        _ => Err(TaskError::conflict(
-            "it was not restored: another secret has its name now, and may have had a version restored instead",
-        )),
-    }
 }
 
 /// Returns the secret's state, for a check-and-set.

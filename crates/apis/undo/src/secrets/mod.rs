@@ -48,9 +48,6 @@ pub(super) struct SecretStep {
     /// Its name now.
     name: String,
     actions: Vec<Action>,
-    /// The time of its latest event.
-    #[serde(skip)]
-    state_ms: u64,
     #[serde(skip)]
     goal: Goal,
 }
@@ -145,7 +142,6 @@ pub(super) async fn plan(
                         location,
                         name,
                         actions,
-                        state_ms: timeline.latest().time_ms,
                         goal,
                     });
                 }

@@ -1,6 +1,6 @@
 //! `GET sys/policies/acl/NAME?outline=true`: a policy's text with the path and capabilities of each rule.
 
-use conclave_proto::tasks::people::PolicyRule;
+use conclave_proto::tasks::{people::PolicyRule, undo::ParsedRule};
 use conclave_vault_policy::Policy;
 use serde_json::{Value, json};
 
@@ -22,4 +22,15 @@ pub fn outline(text: &str) -> Value {
         rules.collect::<Vec<_>>()
     });
     json!({ "policy": text, "rules": rules })
+}
+
+/// The rules for an undo, whose crate may not depend on Vault's API.
+pub fn parse_policy_rules(text: &str) -> Option<Vec<ParsedRule>> {
+    let outlines = Policy::parse(text).ok()?.lasting_outline()?;
+    let rules = outlines.into_iter().map(|rule| ParsedRule {
+        path: rule.path,
+        capabilities: rule.capabilities,
+        is_restrictive: rule.is_restrictive,
+    });
+    Some(rules.collect())
 }

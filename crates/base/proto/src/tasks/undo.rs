@@ -39,6 +39,9 @@ pub struct UndoReport {
     /// What cannot be undone. The steps can be executed nevertheless.
     pub obstacles: Vec<UndoObstacle>,
     pub warnings: Vec<String>,
+    /// Why none of the steps can be executed. Only a dry run has it; otherwise it is the error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
     /// Who gains and who loses what. Only a dry run with steps for configuration has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_changes: Option<AccessChanges>,
@@ -89,3 +92,15 @@ pub struct UndoObstacle {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
 }
+
+/// A rule of a policy, as a node parses it for an undo. It is never sent.
+pub struct ParsedRule {
+    pub path: String,
+    /// Empty for a deny rule.
+    pub capabilities: Vec<&'static str>,
+    /// Whether it denies, or constrains parameters, wrapping or listings.
+    pub is_restrictive: bool,
+}
+
+/// Parses a policy. `None` if its rules cannot be described this way.
+pub type PolicyParser = fn(&str) -> Option<Vec<ParsedRule>>;

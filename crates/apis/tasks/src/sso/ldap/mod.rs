@@ -27,10 +27,7 @@ use serde_json::json;
 const DESCRIPTION: &str = "Company directory (conclave sso ldap)";
 
 pub async fn set_up(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
-    replanning(api, request, |api, request| {
-        async move { write(&api, request).boxed().await }.boxed()
-    })
-    .await
+    replanning(api, request, write).await
 }
 
 pub async fn show(api: Api, _: EmptyRequest) -> Result<Directory, TaskError> {
@@ -60,7 +57,8 @@ pub async fn remove(api: Api, request: SsoRemoveRequest) -> Result<TaskReport, T
     plan.remove(&api, auth).boxed().await
 }
 
-async fn write(api: &Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
+async fn write(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, TaskError> {
+    let api = &api;
     let mut settings = settings::from_request(&request)?;
     let mut plan = Plan::begin(api, SetupName::ldap(), request.dry_run).await?;
     plan.require_revision(request.revision.as_deref());
