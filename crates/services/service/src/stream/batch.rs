@@ -10,7 +10,7 @@ use bytes::Bytes;
 use conclave_audit::{AuditEntry, CommitmentCache, log_name};
 use conclave_cluster::{
     audit::{LostRange, lost_ranges},
-    model::{Action, Ciphertext, OutcomeKind},
+    model::Ciphertext,
     state::{AuditFilter, StateView},
 };
 use conclave_seal::Keyring;
@@ -140,7 +140,7 @@ impl Batch {
                 event::render_change_event(position, entry).map(|event| append(&mut change_events, &event))
             };
             let change_event = append_change_event(&entry);
-            let destination = under_new_name(&entry).map(|entry| {
+            let destination = entry.under_new_name().map(|entry| {
                 Box::new(BatchEntry {
                     name: name(&entry),
                     audit_event: 0..0,
@@ -176,28 +176,6 @@ fn append(events: &mut String, event: &str) -> Range<usize> {
     let start = events.len();
     events.push_str(event);
     start..events.len()
-}
-
-/// A copy of a move's entry that names the destination. The entry has that only in its detail, as `to NAME` or
-/// `to STORE: NAME`. A secret never moves to another store.
-fn under_new_name(entry: &AuditEntry) -> Option<AuditEntry> {
-    if entry.action != Action::Move || entry.outcome != OutcomeKind::Done {
-        return None;
-    }
-    let mut entry = entry.clone();
-    let details = entry.plain.as_mut().ok()?.as_mut()?;
-    let prefix = match details.store_path()?.store_field() {
-        Some(store) => format!("to {store}: "),
-        None => "to ".to_owned(),
-    };
-    details.name = Some(
-        details
-            .detail
-            .as_deref()?
-            .strip_prefix(prefix.as_str())?
-            .to_owned(),
-    );
-    Some(entry)
 }
 
 fn name(entry: &AuditEntry) -> Option<FullName> {
