@@ -629,7 +629,7 @@ async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
     cluster.succeed(&["audit", "limit", "--max-size", "16KiB", "--yes"]);
     eventually("status says why reads fail", TIMEOUT, async || {
         for _ in 0..10 {
-            cluster.run(&["get", "a"]);
+            cluster.run(&["get", "a", "--timeout", "1s"]);
         }
         let output = cluster.run(&["status"]);
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
