@@ -25,9 +25,11 @@ pub trait Program: Parser {
 
     fn run(self, format: Format) -> Result<(), CliError>;
 
-    /// A function that adds only the top-level command `name` to a command line. Defining all commands takes longer than
+    /// A function that adds only the top-level command of this name to a command line. Defining all commands takes longer than
     /// running most of them.
-    fn single_command(name: &str) -> Option<fn(Command) -> Command>;
+    fn single_command(_name: &str) -> Option<fn(Command) -> Command> {
+        None
+    }
 
     /// The command line with its complete help.
     fn definition() -> Command {
