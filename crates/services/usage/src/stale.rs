@@ -40,7 +40,7 @@ impl StaleCriteria {
 }
 
 /// The stores to examine, by the HMACs of their namespace and name.
-pub struct StoreSet(HashSet<(NameHmac, NameHmac)>);
+pub struct StoreSet(pub(crate) HashSet<(NameHmac, NameHmac)>);
 
 /// A reason to look at a secret. Times are state time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,6 +10,9 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 
 /// Up to this many secrets, a request examines all of them.
 const SCANNED_SECRETS_MAX: usize = 5_000;
+/// Names without a secret have rows too, so a scan of stores needs its own limit.
+const SCANNED_NAMES_MAX: usize = 4 * SCANNED_SECRETS_MAX;
+const NAMES_PER_READ: usize = 1_024;
 const DUE_SECRETS_MAX: usize = 5_000;
 const RECENT_SECRETS_MAX: usize = 2_000;
 
@@ -96,7 +99,13 @@ impl UsageSnapshot {
     ) -> Result<WatchedSecrets, UsageError> {
         let view = &self.storage.view;
         let mut chosen = view.secrets(None, SCANNED_SECRETS_MAX + 1)?;
-        let is_exhaustive = chosen.len() <= SCANNED_SECRETS_MAX;
+        let mut is_exhaustive = chosen.len() <= SCANNED_SECRETS_MAX;
+        // Those rows include registry records, such as roles and entities, and the secrets of other stores.
+        let mut chosen_ids = None;
+        if !is_exhaustive {
+            chosen_ids = self.ids_if_few(stores)?;
+            is_exhaustive = chosen_ids.is_some();
+        }
         let mut watched = WatchedSecrets {
             secrets: Vec::new(),
             chosen_ms: self.now_ms(),
@@ -105,8 +114,11 @@ impl UsageSnapshot {
         };
         if let Some(watchlist) = watchlist.filter(|_| !is_exhaustive) {
             (watched.chosen_ms, watched.is_complete) = (watchlist.scanned_ms, !watchlist.has_more_due);
+            chosen_ids = Some(watchlist.ids());
+        }
+        if let Some(ids) = chosen_ids {
             chosen.clear();
-            for id in watchlist.ids() {
+            for id in ids {
                 chosen.extend(view.secret_description(&id)?.map(|secret| (id, secret)));
             }
         }
@@ -124,6 +136,29 @@ impl UsageSnapshot {
             });
         }
         Ok(watched)
+    }
+
+    /// The secrets of `stores` in ascending order, or `None` if they are too many to examine.
+    fn ids_if_few(&self, stores: &StoreSet) -> Result<Option<Vec<SecretId>>, UsageError> {
+        let view = &self.storage.view;
+        let (mut ids, mut name_count) = (Vec::new(), 0);
+        for &(namespace, store) in &stores.0 {
+            let mut after = None;
+            loop {
+                let rows = view.list_name_keys_after(namespace, store, &[], after, NAMES_PER_READ)?;
+                name_count += rows.len();
+                ids.extend(rows.iter().filter_map(|(_, row)| row.secret));
+                if ids.len() > SCANNED_SECRETS_MAX || name_count > SCANNED_NAMES_MAX {
+                    return Ok(None);
+                }
+                if rows.len() < NAMES_PER_READ {
+                    break;
+                }
+                after = rows.last().map(|(name, _)| *name);
+            }
+        }
+        ids.sort_unstable();
+        Ok(Some(ids))
     }
 }
 

@@ -58,6 +58,23 @@ async fn an_overview_has_only_the_secrets_whose_metadata_the_caller_may_list() {
 }
 
 #[tokio::test]
+async fn people_do_not_count_as_secrets_in_an_overview() {
+    let cluster = one_node().await;
+    let root = &Vault::root(&cluster);
+    // Each entity is two registry records.
+    let create = |number| async move {
+        let entity = json!({"name": format!("person-{number}")});
+        root.post("identity/entity", entity).await.expect(200);
+    };
+    stream::iter(0..2_500).for_each_concurrent(16, create).await;
+    root.put("app/new", json!({"a": "b"})).await;
+    let page = Page::log_in(&cluster, staff_token(&cluster).await.token()).await;
+    let response = overview(&page).await;
+    assert_eq!(texts(&response["recent"], "path"), ["secret/app/new"]);
+    assert!(response["is_complete"] == true && response["is_exhaustive"] == true);
+}
+
+#[tokio::test]
 async fn among_many_secrets_an_overview_relies_on_the_periodic_count() {
     let builder = TestCluster::builder().nodes(1);
     let cluster = builder.setting("usage.write_every_ms", "200").start().await;

@@ -182,7 +182,7 @@ impl Account {
         if self.provider_ids.is_empty() {
             return Ok(());
         }
-        let candidates = with_names(inquiry, &inquiry.api, &self.provider_ids, true).await;
+        let candidates = with_names(inquiry, &inquiry.api, &self.provider_ids, &[]).await;
         let Some(candidates) = inquiry.tolerate("Their account under other names", candidates)? else {
             return Ok(());
         };
@@ -485,7 +485,7 @@ async fn called(inquiry: &Inquiry, name: &str) -> Result<Candidates, TaskError> 
     let bare_name = Person::bare_name(name);
     let mut names = vec![name.to_owned(), bare_name.to_owned()];
     names.dedup();
-    let mut candidates = with_names(inquiry, &inquiry.api, &names, true).await?;
+    let mut candidates = with_names(inquiry, &inquiry.api, &names, &[]).await?;
     if name.starts_with("entity:") {
         let (name, bare_name) = (name.to_lowercase(), bare_name.to_lowercase());
         candidates.people.retain(|person| {
@@ -499,16 +499,17 @@ async fn called(inquiry: &Inquiry, name: &str) -> Result<Candidates, TaskError> 
     Ok(candidates)
 }
 
-/// The entities and users of `api`'s namespace that have one of these names, in any case. Unless `is_exact`, an entity's
-/// name need only contain one.
+/// The entities and users of `api`'s namespace that have one of these names, in any case, and the entities with a name
+/// that starts with one of `prefixes`. It reads every entity once.
 pub(super) async fn with_names(
     inquiry: &Inquiry,
     api: &Api,
     names: &[String],
-    is_exact: bool,
+    prefixes: &[String],
 ) -> Result<Candidates, TaskError> {
-    let mut filter = vec![("exact", if is_exact { "true" } else { "false" })];
+    let mut filter = vec![("exact", "true")];
     filter.extend(names.iter().map(|name| ("search", name.as_str())));
+    filter.extend(prefixes.iter().map(|prefix| ("prefix", prefix.as_str())));
     let (mut people, mut is_complete, mut after) = (Vec::new(), true, String::new());
     loop {
         let page = found_page(api, "identity/entity/id", &filter, &after, PAGE_SIZE_MAX).await?;
@@ -529,7 +530,11 @@ pub(super) async fn with_names(
     }
     let logins = people.iter().flat_map(|person| &person.logins);
     let known_ids: BTreeSet<String> = logins.map(user_id).collect();
-    let mut user_names: BTreeSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
+    let mut user_names: BTreeSet<String> = names
+        .iter()
+        .chain(prefixes)
+        .map(|name| name.to_lowercase())
+        .collect();
     user_names.retain(|name| is_record_name(name));
     let mut mounts = inquiry.auth_mounts(api.namespace()).await?;
     mounts.retain(|mount| mount.method == USERPASS);

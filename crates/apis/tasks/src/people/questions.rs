@@ -36,6 +36,9 @@ pub(super) async fn namesakes(
 ) -> Result<Vec<Person>, TaskError> {
     const SUBJECT: &str = "Their other logins";
     let (api, names) = (inquiry.api.in_namespace(namespace), account.similar_names());
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
     let exact_names = Vec::from_iter(names.iter().cloned());
     let starts = Vec::from_iter(
         names
@@ -43,18 +46,11 @@ pub(super) async fn namesakes(
             .filter(|name| !name.contains('@'))
             .map(|name| format!("{name}@")),
     );
-    let mut people = Vec::new();
-    for (texts, is_exact) in [(exact_names, true), (starts, false)] {
-        if !texts.is_empty() {
-            let candidates = inquiry.tolerate(
-                SUBJECT,
-                directory::with_names(inquiry, &api, &texts, is_exact).await,
-            )?;
-            let has_start = |name: &String| texts.iter().any(|start| name.to_lowercase().starts_with(start));
-            let candidates = candidates.into_iter().flat_map(|candidates| candidates.people);
-            people.extend(candidates.filter(|person| is_exact || person.names.iter().any(has_start)));
-        }
-    }
+    let candidates = directory::with_names(inquiry, &api, &exact_names, &starts).await;
+    let candidates = inquiry.tolerate(SUBJECT, candidates)?;
+    let mut people = candidates.map(|candidates| candidates.people).unwrap_or_default();
+    // Those with the same name come first.
+    people.sort_by_cached_key(|person| !names.iter().any(|name| person.matches(name, true)));
     let mut seen_ids = BTreeSet::from_iter(account.entity_ids.iter().chain([&account.person.id]).cloned());
     people.retain(|person| !person.is_disabled && seen_ids.insert(person.id.clone()));
     Ok(people)

@@ -209,13 +209,21 @@ fn has_identifier(entity: &Entity, text: &str) -> bool {
         })
 }
 
-/// `LIST identity/entity/id?search=TEXT`: the entities with any of these texts in a name or ID.
+/// `LIST identity/entity/id?search=TEXT`: the entities with any of these texts in a name or ID, and those with a name
+/// that starts with a `prefix`.
 ///
 /// An entity that the caller may not read is only counted, whether or not it matches.
 pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse, VaultError> {
     let is_exact = query::flag_parameter(call.query(), "exact")?;
     let wants_applications = !query::flag_parameter(call.query(), "people_only")?;
     let texts: Vec<String> = texts.iter().map(|text| text.to_lowercase()).collect();
+    let prefixes = search::parameters(call, "prefix");
+    let prefixes: Vec<String> = prefixes.iter().map(|prefix| prefix.to_lowercase()).collect();
+    let has_prefix = |name: &String| {
+        prefixes
+            .iter()
+            .any(|prefix| name.to_lowercase().starts_with(prefix))
+    };
     call.audit_lookup("all vault entities").await?;
     let acl = search::current_acl(call).await?;
     let bounds = SearchBounds::begin(call, acl.as_deref())?;
@@ -238,7 +246,8 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
             if may_read(entity) {
                 let person = people.describe(entity);
                 let matches = |text: &String| person.matches(text, is_exact) || has_identifier(entity, text);
-                if (wants_applications || !person.is_application) && texts.iter().any(matches) {
+                let is_match = texts.iter().any(matches) || person.names.iter().any(has_prefix);
+                if is_match && (wants_applications || !person.is_application) {
                     key_info.insert(entity.id.clone(), person);
                 }
             } else {

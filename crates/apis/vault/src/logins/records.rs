@@ -8,6 +8,7 @@ use super::{
         errors::VaultError,
         import_blocks::{BlockKind, ImportBlocks},
         listing::{self, LISTED_MAX},
+        query,
     },
     into_operation_error, login_preconditions,
     names::record_name,
@@ -103,18 +104,12 @@ pub async fn list<R: Record>(call: Call) -> Result<ApiResponse, VaultError> {
         &call.address.mounted.mount.accessor,
         call.app.operations.registry(),
     );
-    let pick = |name: &str, _| Some(name.split_once('/')?.1.to_owned());
-    let page = registry.page::<R, _>(
-        call.namespace_path(),
-        mount,
-        None,
-        LISTED_MAX,
-        pick,
-        call.deadline(),
-    );
-    let page = page.await.map_err(OperationError::from)?;
-    if page.has_more {
+    let after = query::parameter(call.query(), "after").unwrap_or_default();
+    let limit = listing::limit(&call)?.unwrap_or(usize::MAX).min(LISTED_MAX + 1);
+    let names = registry.names_after::<R>(call.namespace_path(), mount, &after, limit, call.deadline());
+    let names = names.await.map_err(OperationError::from)?;
+    if names.len() > LISTED_MAX {
         return Err(listing::too_many_keys_error());
     }
-    listing::list_response(&call, page.picked)
+    listing::list_response_in_order(&call, names)
 }

@@ -7,7 +7,7 @@
 //! | `stored` | the storage layout and encryption of records |
 //! | `records` | a snapshot of one namespace's in-memory records |
 //! | `lookup` | lookup by name, and paging of on-demand records |
-//! | `secondary_index` | finds on-demand records by keys in their contents |
+//! | `secondary_index` | finds on-demand records by keys in their contents, or in name order |
 //! | `recent_writes` | tracks recent writes, so that only changed records are reread |
 //! | `computed` | indexes and compiled policies, cached across unrelated changes |
 //! | `draft` | transactions that change several records atomically |

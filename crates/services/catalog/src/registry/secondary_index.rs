@@ -1,4 +1,4 @@
-//! Finds on-demand records by keys in their contents, without reading all of them for each request.
+//! Finds on-demand records by keys in their contents or in name order, without reading all of them for each request.
 //!
 //! An index exists only in a node's memory. Its first use reads every record of the kind, and later uses only those that
 //! were written since, unless [`RecentWrites`](super::recent_writes::RecentWrites) no longer reaches back that far.
@@ -12,15 +12,16 @@ use conclave_cluster::{
     model::{NameHmac, SecretId},
     state::StateView,
 };
-use conclave_seal::SYSTEM_NAMESPACE;
+use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
 use conclave_types::{cache::BoundedCache, name::NamespacePath};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    ops::Bound,
     sync::Arc,
 };
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, OwnedMutexGuard},
     time::{Instant, timeout_at},
 };
 
@@ -33,23 +34,38 @@ pub trait IndexedRecord: Record {
     fn index_keys(&self) -> Vec<String>;
 }
 
-/// The indexes by namespace and kind.
-pub(super) type SecondaryIndexes = BoundedCache<(NamespacePath, &'static str), Arc<Mutex<SecondaryIndex>>>;
+pub(super) type SecondaryIndexes = BoundedCache<IndexId, Arc<Mutex<SecondaryIndex>>>;
+
+/// The records that an index covers, and how it finds them.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct IndexId {
+    namespace: NamespacePath,
+    kind: &'static str,
+    folder: String,
+    /// Whether it orders all records by name. Otherwise it finds them by their keys.
+    is_by_name: bool,
+}
+
+/// Returns a record's keys, or `None` if it is corrupt.
+type KeysOf = fn(&StoredRecord) -> Option<Vec<String>>;
 
 /// Estimated memory for all indexes.
 pub(super) const BYTES_MAX: usize = 256 << 20;
 /// Estimated memory for one key of one record, and for a record without its keys.
 const KEY_BYTES: usize = 64;
 const RECORD_BYTES: usize = 192;
+/// Decrypting a record costs about as much as checking this many written secrets.
+const WRITES_PER_RECORD: usize = 4;
 
-/// The index of one kind in one namespace.
+/// The index of one kind in one folder.
 #[derive(Default)]
 pub(super) struct SecondaryIndex {
     /// The Raft index as of which it is complete. `None` until it is built.
     applied_index: Option<u64>,
-    /// The name and the keys of each record that has any.
+    /// The name and the keys of each record that `by_key` or `by_name` has.
     records: BTreeMap<SecretId, (String, Vec<NameHmac>)>,
     by_key: BTreeMap<NameHmac, BTreeSet<SecretId>>,
+    by_name: BTreeMap<String, SecretId>,
     key_count: usize,
 }
 
@@ -64,10 +80,52 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
-        let cache_key = (namespace.clone(), R::KIND);
-        let shared_index = self
-            .indexes
-            .get_or_insert_with(cache_key.clone(), 0, Arc::default);
+        let id = IndexId {
+            namespace: namespace.clone(),
+            kind: R::KIND,
+            folder: R::FOLDER.to_owned(),
+            is_by_name: false,
+        };
+        let keys_of: KeysOf = |stored_record| Some(stored_record.record::<R>().ok()?.index_keys());
+        let (index, keyring) = self.current_index(id, keys_of, deadline).await?;
+        let key = hash(Layout::of::<R>(&keyring, namespace), key);
+        let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
+        Ok(secrets.map(|secret| index.records[secret].0.clone()).collect())
+    }
+
+    /// Up to `limit` names in a folder that follow `after` in byte order, in this node's applied state. Both they and
+    /// `after` are without the folder and its slash. Records that cannot be decrypted are skipped.
+    pub async fn names_after<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folder: &str,
+        after: &str,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Vec<String>, RegistryError> {
+        const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
+        let id = IndexId {
+            namespace: namespace.clone(),
+            kind: R::KIND,
+            folder: folder.to_owned(),
+            is_by_name: true,
+        };
+        let keys_of: KeysOf = |stored_record| stored_record.record::<R>().is_ok().then(Vec::new);
+        let (index, _) = self.current_index(id, keys_of, deadline).await?;
+        let range = (Bound::Excluded(format!("{folder}/{after}")), Bound::Unbounded);
+        let names = index.by_name.range::<String, _>(range).take(limit);
+        let names = names.filter_map(|(name, _)| Some(name.split_once('/')?.1.to_owned()));
+        Ok(names.collect())
+    }
+
+    /// Locks an index and brings it up to this node's applied state.
+    async fn current_index(
+        &self,
+        id: IndexId,
+        keys_of: KeysOf,
+        deadline: Instant,
+    ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
+        let shared_index = self.indexes.get_or_insert_with(id.clone(), 0, Arc::default);
         let lock_future = timeout_at(deadline, shared_index.clone().lock_owned());
         let mut index = lock_future.await.map_err(|_| RegistryError::Late)?;
         let view = self.cluster.view();
@@ -77,17 +135,26 @@ impl Registry {
             return Err(RegistryError::Late);
         }
         let keyring = self.sealer.keyring_as_of(applied_index, deadline).await?;
-        let key = hash(Layout::of::<R>(&keyring, namespace), key);
+        // Most folders are small, and are read again faster than a busy cluster's writes.
+        let writes_max = match id.is_by_name {
+            true => index.records.len() * WRITES_PER_RECORD,
+            false => usize::MAX,
+        };
         let written_secrets = index
             .applied_index
-            .and_then(|since| self.recent_writes.since(&self.cluster, since));
-        let (cluster, namespace) = (self.cluster.clone(), namespace.clone());
+            .and_then(|since| self.recent_writes.since(&self.cluster, since))
+            .filter(|secrets| secrets.len() <= writes_max);
+        let cluster = self.cluster.clone();
+        let source = Source {
+            id: id.clone(),
+            keyring: keyring.clone(),
+            keys_of,
+        };
         // The task finishes even after a timeout, so that a retry finds the index built.
         let update_task = tokio::task::spawn_blocking(move || {
-            let layout = Layout::of::<R>(&keyring, &namespace);
             cluster.read("records", |_| match &written_secrets {
-                Some(secrets) => index.update::<R>(&view, layout, secrets),
-                None => index.rebuild::<R>(&view, layout),
+                Some(secrets) => index.update(&view, &source, secrets),
+                None => index.rebuild(&view, &source),
             })?;
             index.applied_index = Some(applied_index);
             Ok::<_, RegistryError>(index)
@@ -96,36 +163,54 @@ impl Registry {
             .await
             .map_err(|_| RegistryError::Late)?;
         let index = join_result.map_err(io::Error::other)??;
-        self.indexes.insert(cache_key, shared_index, index.memory_bytes());
-        let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
-        Ok(secrets.map(|secret| index.records[secret].0.clone()).collect())
+        self.indexes.insert(id, shared_index, index.memory_bytes());
+        Ok((index, keyring))
+    }
+}
+
+/// What an index needs to read its records.
+struct Source {
+    id: IndexId,
+    keyring: Arc<Keyring>,
+    keys_of: KeysOf,
+}
+
+impl Source {
+    fn layout(&self) -> Layout<'_> {
+        Layout {
+            keyring: &self.keyring,
+            namespace: &self.id.namespace,
+            are_many: true,
+        }
     }
 }
 
 impl SecondaryIndex {
-    fn rebuild<R: IndexedRecord>(&mut self, view: &StateView, layout: Layout<'_>) -> io::Result<()> {
+    fn rebuild(&mut self, view: &StateView, source: &Source) -> io::Result<()> {
+        let (layout, id) = (source.layout(), &source.id);
         *self = Self::default();
         let mut after = None;
         loop {
-            let batch = read_batch(view, layout, R::KIND, (R::FOLDER, after), READ_BATCH)?;
+            let batch = read_batch(view, layout, id.kind, (id.folder.as_str(), after), READ_BATCH)?;
             let Some((last, _)) = batch.last() else {
                 return Ok(());
             };
             after = Some(*last);
             for record in batch.iter().filter_map(|(_, record)| record.as_ref()) {
-                self.insert::<R>(layout, record);
+                self.insert(source, record);
             }
         }
     }
 
     /// Reads the written secrets again. Most of them are not records of this kind.
-    fn update<R: IndexedRecord>(
+    fn update(
         &mut self,
         view: &StateView,
-        layout: Layout<'_>,
+        source: &Source,
         written_secrets: &BTreeSet<SecretId>,
     ) -> io::Result<()> {
-        let (store, kind_prefix) = (layout.store(R::FOLDER), layout.kind_prefix(R::KIND));
+        let (layout, id) = (source.layout(), &source.id);
+        let (store, kind_prefix) = (layout.store(&id.folder), layout.kind_prefix(id.kind));
         for &secret in written_secrets {
             self.remove(secret);
             let name_key = view.secret(&secret)?.and_then(|record| record.place);
@@ -136,20 +221,24 @@ impl SecondaryIndex {
             if let Some(name_key) = name_key
                 && let Some(record) = StoredRecord::find(view, layout, name_key, |_| None)?
             {
-                self.insert::<R>(layout, &record);
+                self.insert(source, &record);
             }
         }
         Ok(())
     }
 
     /// A corrupt record is skipped, as in a listing.
-    fn insert<R: IndexedRecord>(&mut self, layout: Layout<'_>, stored_record: &StoredRecord) {
+    fn insert(&mut self, source: &Source, stored_record: &StoredRecord) {
         self.remove(stored_record.secret);
-        let (Ok(decrypted_record), Ok(record)) = (&stored_record.content, stored_record.record::<R>()) else {
+        let (Ok(decrypted_record), Some(keys)) = (&stored_record.content, (source.keys_of)(stored_record))
+        else {
             return;
         };
-        let keys: Vec<NameHmac> = record.index_keys().iter().map(|key| hash(layout, key)).collect();
-        if keys.is_empty() {
+        let keys: Vec<NameHmac> = keys.iter().map(|key| hash(source.layout(), key)).collect();
+        if source.id.is_by_name {
+            self.by_name
+                .insert(decrypted_record.name.clone(), stored_record.secret);
+        } else if keys.is_empty() {
             return;
         }
         for key in &keys {
@@ -161,7 +250,11 @@ impl SecondaryIndex {
     }
 
     fn remove(&mut self, secret: SecretId) {
-        let (_, keys) = self.records.remove(&secret).unwrap_or_default();
+        let (name, keys) = self.records.remove(&secret).unwrap_or_default();
+        // A record that was deleted and created again is a new secret, which may already be indexed.
+        if self.by_name.get(&name) == Some(&secret) {
+            self.by_name.remove(&name);
+        }
         self.key_count -= keys.len();
         for key in &keys {
             let Some(secrets) = self.by_key.get_mut(key) else {
@@ -175,7 +268,8 @@ impl SecondaryIndex {
     }
 
     fn memory_bytes(&self) -> usize {
-        (self.records.len() + self.by_key.len()) * RECORD_BYTES + self.key_count * KEY_BYTES
+        (self.records.len() + self.by_key.len() + self.by_name.len()) * RECORD_BYTES
+            + self.key_count * KEY_BYTES
     }
 }
 

@@ -22,6 +22,7 @@ use conclave_types::{
 use futures::future::{BoxFuture, join_all};
 use serde_json::json;
 use std::{
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -552,6 +553,72 @@ async fn uncached_records_change_independently() {
     }
     assert!(users(&other, "m1", 250).await.is_empty());
     assert_eq!(users(&other, "m2", 9).await, ["m2/a"]);
+}
+
+static MEMBERS_PARSED: AtomicUsize = AtomicUsize::new(0);
+
+/// An on-demand record that counts how often it is parsed. Only one test may use it.
+struct Member;
+
+impl Record for Member {
+    const KIND: &'static str = "test member";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::new(vec![1])
+    }
+
+    fn read(_: &[u8]) -> Option<Self> {
+        MEMBERS_PARSED.fetch_add(1, Ordering::Relaxed);
+        Some(Self)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_names_is_current_and_reads_only_what_changed() {
+    let node = OneNode::start().await;
+    let (edge, other) = two_service_layers(&node).await;
+    let namespace = NamespacePath::root();
+    let write = async |folder: &str, numbers: Range<u32>, exists: bool| {
+        let change = |draft: &mut Draft<'_>| {
+            for number in numbers.clone() {
+                let name = format!("{folder}/{number:03}");
+                if exists {
+                    draft.put(&namespace, &name, &Member)?;
+                } else {
+                    draft.delete::<Member>(&namespace, &name)?;
+                }
+            }
+            Ok(())
+        };
+        edge.operations
+            .change_records(&root(), "members", change, deadline())
+            .await
+            .unwrap();
+    };
+    let registry = other.operations.registry();
+    let list = async |folder: &str, after: &str, limit: usize| {
+        let names = registry.names_after::<Member>(&namespace, folder, after, limit, deadline());
+        names.await.unwrap()
+    };
+    write("m1", 0..100, true).await;
+    write("m2", 7..8, true).await;
+    assert_eq!(list("m1", "", 2).await, ["000", "001"]);
+    assert_eq!(list("m2", "", 9).await, ["007"]);
+
+    // The IDs of new secrets are random, so some sort before those that they replace.
+    write("m1", 0..20, false).await;
+    write("m1", 1..20, true).await;
+    write("m1", 100..101, true).await;
+    MEMBERS_PARSED.store(0, Ordering::Relaxed);
+    let names: Vec<String> = (1..=100).map(|number| format!("{number:03}")).collect();
+    assert_eq!(list("m1", "", 999).await, names);
+    assert_eq!(list("m1", "098", 9).await, ["099", "100"]);
+    assert_eq!(MEMBERS_PARSED.load(Ordering::Relaxed), 20);
+
+    registry.forget();
+    assert_eq!(list("m1", "", 999).await, names);
+    assert_eq!(MEMBERS_PARSED.load(Ordering::Relaxed), 120);
 }
 
 /// A draft's reads are preconditions: of two changes that each take the last slot, one succeeds.

@@ -364,3 +364,24 @@ async fn a_search_reveals_no_one_whom_the_caller_may_not_know() {
         .await;
     assert_error(response, 403, "identity/entity/id/");
 }
+
+#[tokio::test]
+async fn one_search_finds_the_same_name_and_the_addresses_with_it() {
+    let (cluster, root) = start().await;
+    add_user(&root, "grace", &[]).await;
+    let (_, grace) = log_in(&root, "grace").await;
+    let mut ids = Vec::new();
+    for name in ["Grace", "Grace@corp.example", "disgrace@corp.example", "graceful"] {
+        let entity = root.post("identity/entity", json!({"name": name})).await;
+        ids.push(text(&entity.expect(200).json()["data"]["id"]).to_owned());
+    }
+    let path = "identity/entity/id?list=true&exact=true&search=graceful&prefix=GRACE%40";
+    let page = root.get(path).await.expect(200).json();
+    let mut expected_ids = [&ids[1], &ids[3]];
+    expected_ids.sort_unstable();
+    assert_eq!(page["data"]["keys"], json!(expected_ids));
+
+    let details = task(&cluster, &root, "people/show", json!({"person": grace})).await;
+    let details = details.expect(200).json();
+    assert_eq!(column(&details["suggested_links"], "id"), [&ids[0], &ids[1]]);
+}
