@@ -81,7 +81,7 @@ pub struct Member {
     pub voter: bool,
     /// On the leader: the last index known to be durable on the member.
     pub matched_index: Option<u64>,
-    /// On the leader: milliseconds since it last acknowledged anything.
+    /// On the leader: milliseconds since it last acknowledged anything, as of this status.
     pub last_acknowledged_ms: Option<u64>,
 }
 
