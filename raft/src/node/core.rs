@@ -520,6 +520,14 @@ impl Host for Core {
         !self.takes_ordinary_entries()
     }
 
+    fn unapplied_bytes(&self, index: u64) -> u64 {
+        let applied_index = *self.applied_index.borrow();
+        let resources = self.lock_resources();
+        resources.as_ref().map_or(0, |resources| {
+            resources.log.bytes_between(applied_index, Some(index))
+        })
+    }
+
     fn admits(&self, append: &AppendEntriesRequest<LogTypes>, is_draining: bool) -> bool {
         if self.space.level() == SpaceLevel::Enough {
             return true;

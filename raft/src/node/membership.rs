@@ -4,10 +4,11 @@
 //! membership and the leader's term are unchanged. It is rejected if the responding voters would not be a
 //! quorum of both the old and the new voter set.
 //!
-//! Changing the voters uses joint consensus (Raft dissertation, section 4.3): first the old and new voters
-//! decide together, then the new ones alone. If the leader changes between the two steps, the next leader
-//! finishes the change before any other. Otherwise a voter that is permanently gone would keep counting
-//! towards the quorum.
+//! A leader changes nothing before it has committed an entry of its own term. Adding or removing one voter is
+//! then a single step. Replacing one can need joint consensus (Raft dissertation, section 4.3): first the old
+//! and new voters decide together, then the new ones alone. If the leader changes between the two steps, the
+//! next leader finishes the change before any other. Otherwise a voter that is permanently gone would keep
+//! counting towards the quorum.
 
 use super::{Member, MembershipChange, MembershipError, RaftStatus, Role, core::Core};
 use crate::{
@@ -26,7 +27,10 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout, timeout_at},
+};
 
 /// A learner counts as caught up if it is at most this many entries behind.
 const CAUGHT_UP_ENTRIES: u64 = 256;
@@ -46,7 +50,9 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
         let view = MembershipView::of(core, &metrics)?;
-        let decision = if view.is_joint() {
+        let decision = if let Err(error) = require_commit_in_term(&metrics) {
+            Err(error)
+        } else if view.is_joint() {
             finish(core, &raft, &metrics, &view).await.map(|()| None)
         } else {
             view.decide(change.clone()).map(Some)
@@ -61,7 +67,7 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
             Ok(Some(None)) => return Ok(()),
             // An earlier change was just finished; the published metrics may lag slightly.
             Ok(None) => {
-                let _ = timeout_at(retry_deadline, status.changed()).await;
+                wait_for_news(core, &mut status).await;
             }
             // A voter may be briefly late, or an earlier change not yet committed, so retry until the
             // deadline before rejecting.
@@ -75,7 +81,7 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
                 | MembershipError::NotCaughtUp { .. }
                 | MembershipError::Unfinished(_),
             ) => {
-                let _ = timeout_at(retry_deadline, status.changed()).await;
+                wait_for_news(core, &mut status).await;
             }
             Err(error) => return Err(error),
         }
@@ -126,9 +132,25 @@ async fn finish_if_joint(core: &Core) -> Result<bool, MembershipError> {
     let metrics = raft.metrics().borrow_watched().clone();
     let view = MembershipView::of(core, &metrics)?;
     if view.is_joint() {
+        require_commit_in_term(&metrics)?;
         finish(core, &raft, &metrics, &view).await?;
     }
     Ok(view.is_joint())
+}
+
+/// openraft checks this too, but logs an error.
+fn require_commit_in_term(metrics: &Metrics) -> Result<(), MembershipError> {
+    match metrics.local_committed {
+        Some(committed) if committed.leader_id.term == metrics.current_term => Ok(()),
+        _ => Err(MembershipError::Unfinished(
+            "the new leader has not committed an entry yet".into(),
+        )),
+    }
+}
+
+/// Waits for a new status, or for the next heartbeat, which causes none.
+async fn wait_for_news(core: &Core, status: &mut watch::Receiver<RaftStatus>) {
+    let _ = timeout(core.election_timeout() / 3, status.changed()).await;
 }
 
 async fn finish(
@@ -211,7 +233,10 @@ pub(super) async fn transfer(
             Ok(successor) => successor,
             // A newly elected leader has not heard from its followers yet.
             Err(error @ (MembershipError::NotCaughtUp { .. } | MembershipError::Unfinished(_))) => {
-                if timeout_at(deadline, status.changed()).await.is_err() {
+                if timeout_at(deadline, wait_for_news(core, &mut status))
+                    .await
+                    .is_err()
+                {
                     return Err(error);
                 }
                 continue;
@@ -416,7 +441,7 @@ impl MembershipView {
         Ok(())
     }
 
-    /// Joint consensus needs a quorum of the current voters and a quorum of the next ones.
+    /// A change needs a quorum of the current voters and a quorum of the next ones.
     fn require_quorums(&self, next: BTreeSet<RaftId>) -> Result<(), MembershipError> {
         self.voter_sets
             .iter()

@@ -80,7 +80,11 @@ impl ScaledClock {
         let state = self.lock();
         match state.since {
             Some((since, scaled_since)) => {
-                since + state.stretch(instant.scaled_time.saturating_duration_since(scaled_since))
+                let scaled = instant.scaled_time.saturating_duration_since(scaled_since);
+                let real = state.stretch(scaled);
+                // Both conversions round down. openraft sets a timer again if it fires early, which would never
+                // end while the clock is paused.
+                since + real + Duration::from_nanos(u64::from(state.shrink(real) < scaled))
             }
             None => instant.scaled_time,
         }
@@ -232,6 +236,19 @@ mod tests {
     use openraft::AsyncRuntime;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timer_never_fires_before_its_deadline() {
+        let pace = ScaledClock::default();
+        pace.slow_down_to(1500);
+        Runtime::paced(pace, async {
+            // That is a millisecond and half a nanosecond of real time.
+            let deadline = ScaledInstant::now() + Duration::from_nanos(666_667);
+            Runtime::sleep_until(deadline).await;
+            assert!(ScaledInstant::now() >= deadline);
+        })
+        .await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn openrafts_timers_are_scaled_while_waiting_and_the_clock_is_monotonic() {

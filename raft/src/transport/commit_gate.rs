@@ -1,19 +1,37 @@
-//! Withholds the leader's commit index from openraft while apply is behind, so that a backlog is applied in large batches.
+//! Withholds the leader's commit index from openraft while apply is behind, and limits that backlog.
 //!
-//! openraft queues one apply call for each advance of the commit index, and never merges them. A follower that is behind
-//! would apply one or two entries per call, with a call's fixed costs, and the state machine could not see that it is
-//! catching up. A full queue would also block openraft's main loop, and with it the acknowledgement of appends.
+//! openraft queues one command for each advance of the commit index. A full queue would block its main loop, and with it
+//! the responses to appends and heartbeats. It also loads all the entries of one advance into memory, so appends slow
+//! down while the backlog is large.
 //!
 //! Invariants: Raft allows a follower to learn of a commit late. Apply reduces the backlog without any message, and
 //! every heartbeat repeats the commit index, so it is never withheld for long after that.
 
 use crate::types::LogTypes;
 use openraft::{RaftMetrics, raft::AppendEntriesRequest};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
 
 /// The most committed entries that may wait for apply when the commit index is passed on. They keep apply busy until the
 /// next append arrives.
 const BACKLOG_ENTRIES_MAX: u64 = 16;
+
+/// An append waits while more bytes than this of committed entries are not applied.
+const BACKLOG_BYTES_MAX: u64 = 128 * 1024 * 1024;
+/// It waits no longer, because the leader would reconnect, and because entries that it replaces are never applied.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(5);
+const BACKLOG_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Delays an append until apply has reduced its backlog.
+pub(super) async fn wait_for_apply(backlog_bytes: impl Fn() -> u64) {
+    let deadline = Instant::now() + BACKLOG_TIMEOUT;
+    while backlog_bytes() > BACKLOG_BYTES_MAX && Instant::now() < deadline {
+        sleep(BACKLOG_CHECK_INTERVAL).await;
+    }
+}
 
 /// The gate of one node.
 #[derive(Default)]
@@ -47,5 +65,24 @@ impl CommitGate {
     ) -> Option<u64> {
         let withheld_index = self.withheld_index.load(Ordering::Relaxed);
         committed_index.map(|index| index.max(withheld_index.min(last_log_index.unwrap_or(0))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_append_waits_for_a_large_backlog_but_not_forever() {
+        let second = Duration::from_secs(1);
+        for (behind_for, delay) in [
+            (Duration::ZERO, Duration::ZERO),
+            (second, second),
+            (BACKLOG_TIMEOUT * 2, BACKLOG_TIMEOUT),
+        ] {
+            let start = Instant::now();
+            wait_for_apply(|| BACKLOG_BYTES_MAX + u64::from(start.elapsed() < behind_for)).await;
+            assert_eq!(start.elapsed(), delay);
+        }
     }
 }

@@ -71,6 +71,9 @@ pub(crate) trait Host: Send + Sync + 'static {
     /// replicates are a fixed backlog.
     fn drains(&self) -> bool;
 
+    /// The size of this node's entries up to `index` that it has not applied.
+    fn unapplied_bytes(&self, index: u64) -> u64;
+
     /// Whether there is space for an append. `is_draining` is the leader's flag.
     fn admits(&self, append: &AppendEntriesRequest<LogTypes>, is_draining: bool) -> bool;
 

@@ -9,6 +9,7 @@
 
 use super::{
     Transport,
+    commit_gate::wait_for_apply,
     connection::{ConnectError, Connection, Writer, accept},
     endpoint::Endpoint,
     greeting::Lane,
@@ -439,6 +440,9 @@ impl AppendSession {
         if !request.entries.is_empty() && !transport.host.admits(&request, is_draining) {
             self.input = None;
             return Ok(Some(RequestRejection::NoSpace));
+        }
+        if let Some(committed) = request.leader_commit.filter(|_| !request.entries.is_empty()) {
+            wait_for_apply(|| transport.host.unapplied_bytes(committed.index)).await;
         }
         let permit = wait_for_capacity(Arc::clone(window).acquire_many_owned(bytes)).await?;
         let is_forwarded = input.sizes.send(permit).is_ok()

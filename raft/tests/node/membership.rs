@@ -446,13 +446,14 @@ async fn a_change_left_in_joint_consensus_is_finished() {
             .await;
     }
     let node = cluster.node(&leader).raft.clone();
-    let promoting = tokio::spawn(async move {
-        node.change_membership(MembershipChange::Promote { raft_id }, test_deadline())
-            .await
-    });
+    let replacement = MembershipChange::Replace {
+        predecessor: cluster.status(others[0]).raft_id.unwrap(),
+        successor: raft_id,
+    };
+    let replacing = tokio::spawn(async move { node.change_membership(replacement, test_deadline()).await });
     cluster.wait(&leader, "the first step", RaftStatus::joint).await;
     cluster.kill(&leader).await;
-    assert!(promoting.await.unwrap().is_err());
+    assert!(replacing.await.unwrap().is_err());
 
     // Only the node that has the first step can be elected. No caller requests the second.
     for name in &others {
@@ -462,13 +463,13 @@ async fn a_change_left_in_joint_consensus_is_finished() {
             .await;
     }
     cluster.start(&leader).await;
-    for name in ["n1", "n2", "n3", "n4"] {
+    for name in [leader.as_str(), others[1], "n4"] {
         let status = cluster
             .wait(name, "the second step", |status| {
                 !status.joint() && status.members.get(&raft_id).is_some_and(|member| member.voter)
             })
             .await;
-        assert_eq!(status.voter_sets[0].len(), 4, "{name}");
+        assert_eq!(status.voter_sets[0].len(), 3, "{name}");
     }
     cluster.stop().await;
 }
