@@ -6,9 +6,9 @@ use crate::{
     identity::{NodeRecord, RaftId},
     storage::{identity_store::Evidence, space::SpaceLevel},
     transport::{Transport, host::Host},
-    types::{LogTypes, Metrics, Raft},
+    types::{Metrics, Raft},
 };
-use openraft::{ServerState, async_runtime::WatchReceiver, type_config::alias::WatchReceiverOf};
+use openraft::{ServerState, async_runtime::WatchReceiver};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -53,7 +53,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 /// appears within [`PROGRESS_INTERVAL`]. If Raft stops unexpectedly, the node halts. That
 /// includes a panic, which shows only as a closed metrics channel.
 pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, raft: Raft) {
-    let mut metrics = raft.metrics();
+    let (mut metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
     let mut space = core.space.watch();
     let mut members = Vec::new();
     loop {
@@ -71,13 +71,17 @@ pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, 
         };
         let metrics_change = async {
             let is_changed = |next: &Metrics| is_urgent(next) || has_log_progressed(&current_metrics, next);
-            wait_for(&mut metrics, is_changed).await
-                && timeout_at(
-                    published_at + PROGRESS_INTERVAL,
-                    wait_for(&mut metrics, is_urgent),
-                )
-                .await
-                .unwrap_or(true)
+            while !is_changed(&metrics.borrow_and_update()) {
+                if metrics.changed().await.is_err() {
+                    return false;
+                }
+            }
+            // Log progress does not change the server metrics, so it wakes nothing here.
+            let urgent_change = async {
+                while !is_urgent(&metrics.borrow_watched()) && server_metrics.changed().await.is_ok() {}
+            };
+            let _ = timeout_at(published_at + PROGRESS_INTERVAL, urgent_change).await;
+            true
         };
         let more = tokio::select! {
             biased;
@@ -93,19 +97,6 @@ pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, 
             );
         }
     }
-}
-
-/// Waits until the metrics meet a condition. Returns false if their channel is closed first.
-async fn wait_for(
-    metrics: &mut WatchReceiverOf<LogTypes, Metrics>,
-    condition: impl Fn(&Metrics) -> bool,
-) -> bool {
-    while !condition(&metrics.borrow_and_update()) {
-        if metrics.changed().await.is_err() {
-            return false;
-        }
-    }
-    true
 }
 
 fn has_role_or_membership_changed(before: &Metrics, after: &Metrics) -> bool {
