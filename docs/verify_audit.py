@@ -184,8 +184,11 @@ def find_gaps(head, logs, origin, entries):
         if not (since <= first and last < until) and any(since <= last + shift and first + shift < until for shift in shifts):
             gaps.append(f"the cluster's time was wrong, so records that were logged from {first or 'the start of the log'} to {last} may be misdated")
     now, last = wall_time() * 1000, max((date_of(corrections, time) for _, time in entries), default=0)
+    checkpoint_date = date_of(corrections, listed(head["checkpoint"], "time_ms")[0][0])
     if since <= now and until <= last and last > now + 30_000:
         gaps.append("the entry after the period is dated in the future, so records that were logged in the period may be dated after it")
+    elif checkpoint_date > now + 30_000 and until > now and "leaves" not in head:
+        gaps.append("the checkpoint is dated in the future by this host's clock, so the bundle ends before that date, and its records may be dated late")
     return gaps
 
 

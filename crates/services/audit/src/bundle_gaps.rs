@@ -23,6 +23,8 @@ pub struct BundleGaps {
     calendar: Calendar,
     /// The date of the bundle's last entry.
     last_ms: u64,
+    /// The checkpoint's date.
+    checkpoint_ms: u64,
 }
 
 /// A restore or recovery, and the times of the nearest entries around it.
@@ -37,6 +39,8 @@ const AGGREGATED_TEXT: &str = "a burst of denied requests for different secrets 
                                in no secret's bundle; an export of the period has such entries";
 const FUTURE_TEXT: &str = "the entry after the period is dated in the future, so entries that were logged in the period may \
                            be dated after it; export again without an end";
+const FUTURE_CHECKPOINT_TEXT: &str = "the checkpoint is dated in the future by this host's clock, so the bundle ends before that \
+                                      date, and its entries may be dated late";
 
 impl BundleGaps {
     /// Starts with the restores and recoveries that a checkpoint lists.
@@ -50,6 +54,7 @@ impl BundleGaps {
             restores: restores.collect(),
             calendar: checkpoint.calendar.clone(),
             last_ms: 0,
+            checkpoint_ms: checkpoint.date_ms(),
         }
     }
 
@@ -83,6 +88,12 @@ impl BundleGaps {
             && self.last_ms > now_ms + TIME_ERROR_MAX_MS
         {
             gaps.push(AuditGap::new(GapKind::Misdated, FUTURE_TEXT));
+        } else if self.checkpoint_ms > now_ms + TIME_ERROR_MAX_MS
+            && until_ms.is_none_or(|until_ms| until_ms > now_ms)
+            // An archive's bundle claims a range of entries, not a period.
+            && header.leaves.is_none()
+        {
+            gaps.push(AuditGap::new(GapKind::Misdated, FUTURE_CHECKPOINT_TEXT));
         }
         for restore in self.restores {
             let records = restore.records;

@@ -137,7 +137,7 @@ pub use redaction::{REDACTED, redact_tokens};
 pub use repeated_reads::{
     CountedReads, READ_COUNT_DELAY_MS, READ_COUNTS_NOTICE, READ_WINDOW_MAX_S, RepeatedReadDetails,
 };
-pub use searched_period::SearchedPeriod;
+pub use searched_period::{DATE_TOLERANCE_MS, SearchedPeriod};
 pub use signatures::{CheckpointSignatures, NodeSignatures, VerifierKeys};
 pub use tile_path::parse_tile_path;
 pub use verify::{Fault, KeyUseTotals, Report, Verifier, VerifyError, continuation_fault, format_time_ms};

@@ -13,6 +13,11 @@ use conclave_proto::{
 use conclave_types::time::{format_period_ms, format_time_ms};
 use std::io;
 
+/// The largest error of the cluster's time that is no gap. Voters' clocks may differ from their median by this much by default, so
+/// an ordinary election can cause it. It is less than what `doctor` reports, because downtime reduces an error but not the dates
+/// that it caused, and more than the least that `correct-time` corrects.
+pub const DATE_TOLERANCE_MS: u64 = 5_000;
+
 /// The period of a search in the audit log or in history.
 pub struct SearchedPeriod<'v> {
     view: &'v StateView,
@@ -96,14 +101,15 @@ impl UncorrectedTime {
     /// Estimates what a correction would record now.
     fn find(cluster: &Cluster, view: &StateView) -> io::Result<Option<Self>> {
         let (calendar, now_ms) = (view.calendar(), view.time_ms());
-        let ahead_ms = match cluster.current_status().time_ahead_ms {
-            Some(ahead_ms) => ahead_ms.max(0).unsigned_abs(),
-            // The voters' clocks have not been read yet, or disagree.
-            None => calendar
-                .now_ms(now_ms)
-                .saturating_sub(SystemClocks::default().wall_ms()),
+        let (ahead_ms, tolerance_ms) = match cluster.current_status().time_ahead_ms {
+            Some(ahead_ms) => (ahead_ms.max(0).unsigned_abs(), DATE_TOLERANCE_MS),
+            // The voters' clocks have not been read yet, or disagree, so this node's own may be the wrong one.
+            None => {
+                let wall_ms = SystemClocks::default().wall_ms();
+                (calendar.now_ms(now_ms).saturating_sub(wall_ms), TIME_ERROR_MAX_MS)
+            }
         };
-        if ahead_ms <= TIME_ERROR_MAX_MS {
+        if ahead_ms <= tolerance_ms {
             return Ok(None);
         }
         let from_ms = view.misdated_from_ms(i64::try_from(ahead_ms).unwrap_or(i64::MAX), now_ms)?;

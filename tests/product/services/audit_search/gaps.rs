@@ -341,12 +341,43 @@ async fn before_a_correction_an_export_has_the_entries_that_are_dated_after_its_
         let is_late_put = |line: &Value| line["action"] == "put" && line["time_ms"].as_u64() > Some(until_ms);
         assert!(lines.iter().any(is_late_put), "{bundle}");
     }
-    Verdicts::of(&cluster, &period).assert_gap("dated in the future", false);
+    for period in [&period[..], &period[..2]] {
+        let verdicts = Verdicts::of(&cluster, period);
+        verdicts.assert_gap("checkpoint is dated in the future", true);
+        let text = &verdicts.export;
+        let (_, covers) = text.split_once("Z to ").expect("a period");
+        let (end, _) = covers.split_once(',').expect("an end");
+        assert!(
+            end.parse::<Timestamp>().expect("a time") <= Timestamp::now(),
+            "{text}"
+        );
+        assert!(text.contains("time is ahead"), "{text}");
+    }
     export_like_release_0_4(&cluster, since_ms, Some(until_ms)).await;
     Verdicts::of_last_bundle(&cluster, String::new()).assert_verifiers_gap("dated in the future", true);
 
     let text = Verdicts::of(&cluster, &["--until", "1h"]).export;
     assert!(!text.contains("continues past"), "{text}");
+}
+
+#[tokio::test]
+async fn an_error_that_is_too_small_for_an_alert_is_a_gap_until_it_is_corrected() {
+    let (mut cluster, _) = start().await;
+    cluster.advance_clock_s(30).await;
+    let since_ms = Timestamp::now().as_millisecond();
+    cluster.client().put("misdated", b"x").await.expect("a put");
+    let period = json!({"since_ms": since_ms, "until_ms": Timestamp::now().as_millisecond() + 1});
+    cluster.set_clock_back_s(30).await;
+    let is_uncorrected = async || {
+        let gaps = search(&cluster, period.clone()).await.coverage.gaps;
+        gaps.iter().any(|gap| gap.text.contains("time is ahead"))
+    };
+    eventually("the error is a gap", TIMEOUT, async || {
+        is_uncorrected().await.then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    cluster.succeed(&["cluster", "correct-time", "--yes"]);
+    assert!(!is_uncorrected().await);
 }
 
 /// That release knows no corrections, and requires one entry whose raw time is before the start.

@@ -28,9 +28,16 @@ use super::{
     pruning::{pruned_export_warning, pruned_until_ms},
     selection::SelectionArgs,
 };
-use crate::{CliError, connection::Connection, new_file::NewFile, output::Format};
+use crate::{
+    CliError,
+    connection::{Connection, now_ms},
+    new_file::NewFile,
+    output::Format,
+};
 use clap::Args;
-use conclave_audit::{Checkpoint, action_name, format_time_ms, parse_action, parse_outcome};
+use conclave_audit::{
+    Checkpoint, DATE_TOLERANCE_MS, action_name, format_time_ms, parse_action, parse_outcome,
+};
 use conclave_cli_connection::interruption::discard_on_signal;
 use conclave_cli_io::replacement::Replacement;
 use conclave_client::{Client, ClientError};
@@ -76,8 +83,12 @@ struct ExportSummary {
     secrets: Option<usize>,
     /// The start of the period, if one was requested.
     since_ms: Option<u64>,
-    /// The end of the period: the requested one, or the checkpoint's time if that is earlier.
+    /// The end of the period: the requested one, or the checkpoint's time if that is earlier. If that is in the
+    /// future, the start of the export.
     until_ms: u64,
+    /// Whether the requested end and the checkpoint are both in the future by this host's clock.
+    #[serde(skip)]
+    ends_in_future: bool,
     /// The time up to which entries of the period were pruned, if any were.
     pruned_until_ms: Option<u64>,
     /// Whether a filter prevents a proof of completeness.
@@ -124,6 +135,7 @@ impl Export {
             let file = NewFile::begin(&self.output, 0o600)?.keeping_secrets(format);
             discard_on_signal(&file)?;
             let (can_be_repeated, stream) = (file.is_restartable(), file.summary_stream());
+            let start_ms = now_ms();
             let mut exporter = Exporter {
                 client: &client,
                 format,
@@ -152,7 +164,11 @@ impl Export {
             };
             file.finish()?;
             let mut summary = exporter.summary;
-            summary.notices.extend(extension_notice.map(str::to_owned));
+            let future_notice = summary.ends_in_future.then_some(wrong_time::FUTURE_NOTICE);
+            if let Some(notice) = extension_notice.or(future_notice) {
+                summary.until_ms = summary.until_ms.min(start_ms);
+                summary.notices.push(notice.to_owned());
+            }
             if selection.implies_default_mount() {
                 summary.notices.push(DEFAULT_MOUNT_NOTE.to_owned());
             }
@@ -205,6 +221,7 @@ impl Exporter<'_> {
         self.summary.size = signed_checkpoint.size;
         self.summary.since_ms = since_ms;
         self.summary.until_ms = until_ms.map_or(time_ms, |until_ms| until_ms.min(time_ms));
+        self.summary.ends_in_future |= self.summary.until_ms > now_ms() + DATE_TOLERANCE_MS;
         // Verifiers compare the header's period with the entries' state times.
         let [since_ms, until_ms] =
             [since_ms, until_ms].map(|date_ms| checkpoint.calendar.state_bound_ms(date_ms));
@@ -243,9 +260,14 @@ impl ExportSummary {
         if self
             .pruned_until_ms
             .is_none_or(|pruned_ms| pruned_ms < self.until_ms)
+            && self.since_ms <= Some(self.until_ms)
         {
             let until = format_time_ms(self.until_ms);
             lines.push(format!("Covers {since} to {until}{exception}."));
+        } else if self.ends_in_future {
+            lines.push(format!(
+                "Covers only entries that are dated in the future{exception}."
+            ));
         }
         lines.extend(notice_and_gap_lines(&self.notices, &gaps));
         lines.extend(self.pruned_until_ms.map(pruned_export_warning));

@@ -11,6 +11,10 @@ use conclave_proto::{
 const EXTENSION_NOTICE: &str = "WARNING: the cluster's time is ahead of its hosts' clocks, so this export continues past --until to \
                                 include the entries that are dated late. Run `conclave cluster correct-time`.";
 
+/// For an export that would otherwise claim to cover time that has not happened.
+pub(super) const FUTURE_NOTICE: &str = "WARNING: the cluster's time is ahead of this host's clock, so the bundle ends now, before its \
+                                        checkpoint's date. If this host's clock is right, run `conclave cluster correct-time`.";
+
 /// Whether a gap says that the cluster's time is still ahead. That of a correction has an end.
 pub(super) fn is_uncorrected(gap: &AuditGap) -> bool {
     gap.kind == GapKind::Misdated && gap.until_ms.is_none()
