@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use std::{fs, mem::discriminant, net::TcpListener, path::Path};
 
 /// The members of a line that must be equal. Any other must have the type that it has in Vault's line.
-const EQUAL_MEMBERS: [&str; 10] = [
+const EQUAL_MEMBERS: [&str; 11] = [
     "/type",
+    "/auth/display_name",
     "/auth/policies",
     "/auth/token_type",
     "/auth/policy_results/allowed",

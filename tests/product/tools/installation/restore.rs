@@ -75,8 +75,16 @@ fn three_nodes_get_back_their_data_revocations_archive_and_backups() {
         6,
         "node-2 is missing",
     );
-    for node in ["node-2", "node-3"] {
-        site.expect(&join(node), 0, "the old data is in");
+    // The run fails after it has moved the old data, and before it has changed the configuration.
+    fs::create_dir(site.path("node-3/node.restored")).expect("a directory");
+    site.expect(&join("node-3"), 1, "the old data is in");
+    fs::remove_dir(site.path("node-3/node.restored")).expect("it exists");
+    for (node, part) in [
+        ("node-2", "the old data is in"),
+        ("node-3", "continue the earlier run"),
+    ] {
+        site.expect(&join(node), 0, part);
+        assert_eq!(names(&site, &format!("{node}/data"), "before-restore-").len(), 1);
         site.spawn(node);
     }
 
