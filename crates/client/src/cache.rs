@@ -3,7 +3,8 @@
 use super::{Client, ClientError, Fallback, FallbackFile, SettingsError, Snapshot, Start, StoreClient};
 use conclave_backoff::Backoff;
 use conclave_outbound::jittered;
-use conclave_proto::store::{NamedValue, SecretSelector};
+use conclave_proto::store::{NamedValue, SecretSelector, SecretValues};
+use conclave_types::plaintext::Plaintext;
 use futures::FutureExt;
 use serde_json::json;
 use std::{
@@ -195,9 +196,9 @@ impl Poller {
 
     async fn poll(self: &Arc<Self>) -> Result<(), ClientError> {
         let file = self.file.clone().lock_owned().await;
-        match self.store.get_many(&self.selectors()).boxed().await {
-            Ok(secrets) => {
-                self.values.send_if_modified(|values| merge(values, secrets));
+        match self.store.read_many(&self.selectors()).boxed().await {
+            Ok(response) => {
+                self.values.send_if_modified(|values| merge(values, response));
                 self.status.send_modify(|status| {
                     (status.confirmed_at, status.is_from_fallback) = (SystemTime::now(), false);
                     status.error = None;
@@ -307,11 +308,20 @@ fn by_name(secrets: Vec<NamedValue>) -> Values {
 }
 
 /// Returns whether a version or a value differs.
-fn merge(values: &mut Values, secrets: Vec<NamedValue>) -> bool {
-    let has_changed = secrets.iter().any(|secret| {
+fn merge(values: &mut Values, response: SecretValues) -> bool {
+    for (name, limits) in response.unchanged {
+        if let Some(secret) = values.get_mut(&name)
+            && secret.limits != Some(limits)
+        {
+            let mut copy = NamedValue::new(name, secret.version, Plaintext::new(secret.bytes().to_vec()));
+            copy.limits = Some(limits);
+            *secret = Arc::new(copy);
+        }
+    }
+    let has_changed = response.secrets.iter().any(|secret| {
         let old = values.get(&secret.name);
         old.is_none_or(|old| old.version != secret.version || old.value.0 != secret.value.0)
     });
-    values.extend(by_name(secrets));
+    values.extend(by_name(response.secrets));
     has_changed
 }

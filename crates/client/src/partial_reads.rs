@@ -1,9 +1,12 @@
 //! Reads what is readable of many secrets, and reports what was left out.
 
 use super::{ClientError, StoreClient};
-use conclave_proto::store::{GetSecrets, NamedValue, SecretPage, SecretSelector};
+use conclave_proto::store::{GetSecrets, NamedValue, SecretPage, SecretSelector, VersionLimits};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// How a node's error ends if the active version is disabled. For a deleted one, it ends with the quoted name.
 const IS_DISABLED: &str = " is disabled";
@@ -16,6 +19,8 @@ pub struct PartialValues {
     pub values: Vec<NamedValue>,
     /// The secrets and directories that were left out.
     pub omissions: BTreeSet<Omission>,
+    /// The current limits of the secrets that are unchanged, if the node reports them.
+    pub unchanged: BTreeMap<String, VersionLimits>,
 }
 
 /// A secret or directory that a read left out.
@@ -111,7 +116,7 @@ impl StoreClient {
         for batch in secrets.chunks(GetSecrets::SECRETS_MAX) {
             let mut batch = batch.to_vec();
             let values = loop {
-                let error = match self.get_many(&batch).await {
+                let error = match self.read_many(&batch).await {
                     Ok(values) => break values,
                     Err(error) => error,
                 };
@@ -121,7 +126,8 @@ impl StoreClient {
                 batch.retain(|selector| selector.name != omission.name);
                 read.omissions.insert(omission);
             };
-            read.values.extend(values);
+            read.values.extend(values.secrets);
+            read.unchanged.extend(values.unchanged);
         }
         Ok(read)
     }

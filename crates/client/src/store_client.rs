@@ -227,7 +227,12 @@ impl StoreClient {
     /// [`SecretSelector::if_changed`] and has not changed is omitted, and not audited. Many or large
     /// values take several requests.
     pub async fn get_many(&self, secrets: &[SecretSelector]) -> Result<Vec<NamedValue>, ClientError> {
-        let mut values = Vec::with_capacity(secrets.len());
+        Ok(self.read_many(secrets).await?.secrets)
+    }
+
+    /// Like [`Self::get_many`], with the limits of the unchanged secrets.
+    pub(super) async fn read_many(&self, secrets: &[SecretSelector]) -> Result<SecretValues, ClientError> {
+        let mut values = SecretValues::default();
         let (mut rest, mut batch_size) = (secrets, GetSecrets::SECRETS_MAX);
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(batch_size.min(rest.len()));
@@ -235,13 +240,17 @@ impl StoreClient {
             request.location = self.location.clone();
             request.secrets = batch.to_vec();
             let response = self.client.read_new_route::<SecretValues>("store/get", &request);
-            values.extend(match response.await {
+            values.secrets.extend(match response.await {
                 Err(error) if self.can_use_setec(&error) => self.get_through_setec(request.secrets).await?,
                 Err(ClientError::Invalid(reason)) if reason == GetSecrets::TOO_LARGE && batch.len() > 1 => {
                     batch_size = batch.len().div_ceil(4);
                     continue;
                 }
-                response => response?.secrets,
+                response => {
+                    let response = response?;
+                    values.unchanged.extend(response.unchanged);
+                    response.secrets
+                }
             });
             rest = later;
         }

@@ -3,8 +3,14 @@
 use conclave_client::{
     CacheError, CacheOptions, ClientError, Fallback, PutOptions, SecretCache, StoreClient, store::Location,
 };
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, requests::audit};
-use std::time::Duration;
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually,
+    requests::{audit, metric},
+    scaleway::{Scaleway, id},
+};
+use jiff::Timestamp;
+use serde_json::json;
+use std::{fs, time::Duration};
 use tokio::time::timeout;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -117,6 +123,75 @@ async fn a_cache_starts_offline_until_a_denial() {
         "{error}"
     );
     assert!(error.to_string().contains("because it does not exist"), "{error}");
+}
+
+/// Polls repeatedly, and returns the node that served the polls.
+async fn polled_node(cluster: &TestCluster, cache: &SecretCache) -> usize {
+    const POLLS: u8 = 20;
+    let served = |node| metric(cluster, node, "conclave_polls_served_total");
+    let before = [served(0).await, served(1).await, served(2).await];
+    for _ in 0..POLLS {
+        cache.refresh().await.expect("a poll");
+    }
+    let after = [served(0).await, served(1).await, served(2).await];
+    let node = (0..3).find(|&node| after[node] - before[node] > f64::from(POLLS / 2));
+    node.expect("one node serves the polls")
+}
+
+#[tokio::test]
+async fn a_cache_polls_a_follower_and_stays_fresh_when_its_node_stops() {
+    let mut cluster = TestCluster::builder().nodes(3).start().await;
+    let store = cluster.client().store(&Location::default());
+    put(&store, "one").await;
+    let mut options = CacheOptions::new(["db"]);
+    options.poll_interval = Duration::from_millis(100);
+    // Each cache picks its node at random.
+    let (mut cache, follower) = eventually("a cache polls a follower", TIMEOUT, async || {
+        let cache = SecretCache::start(&store, options.clone())
+            .await
+            .expect("a cache");
+        let node = polled_node(&cluster, &cache).await;
+        let is_follower = node != cluster.leader().await;
+        is_follower
+            .then_some((cache, node))
+            .ok_or_else(|| "it polls the leader".to_owned())
+    })
+    .await;
+
+    cluster.kill(follower).await;
+    put(&store, "two").await;
+    timeout(TIMEOUT, cache.changed()).await.expect("a change");
+    assert_eq!(value(&cache), "two");
+}
+
+#[tokio::test]
+async fn limits_that_are_set_after_the_read_reach_the_file_without_another_read() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let secret = scaleway.create("db", json!({})).await;
+    scaleway.add(id(&secret), b"one").await;
+    let store = cluster.client().store(&Location::default());
+    let cache = SecretCache::start(&store, with_fallback(&cluster, TIMEOUT))
+        .await
+        .expect("a cache");
+    let path = cluster.path().join("secrets.age");
+    let (file, reads) = (fs::read(&path).expect("the file"), read_count(&cluster).await);
+    let version = format!("secrets/{}/versions/1", id(&secret));
+
+    let expires_at = (Timestamp::now() + HOUR).to_string();
+    let body = json!({"ephemeral_properties": {"expires_at": expires_at, "action": "disable"}});
+    scaleway.patch(&version, body).await.expect(200);
+    cache.refresh().await.expect("a poll");
+    let limits = cache.get("db").and_then(|secret| secret.limits);
+    assert!(limits.is_some_and(|limits| limits.expires_ms.is_some()));
+    assert_ne!(fs::read(&path).expect("the file"), file);
+
+    let body = json!({"ephemeral_properties": {"expires_once_accessed": true, "action": "disable"}});
+    scaleway.patch(&version, body).await.expect(200);
+    cache.refresh().await.expect("a poll");
+    assert!(!path.exists(), "{:?}", cache.status());
+    assert_eq!(read_count(&cluster).await, reads);
+    assert_eq!(scaleway.data(id(&secret), "1").await, b"one");
 }
 
 #[tokio::test]

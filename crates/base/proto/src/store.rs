@@ -275,6 +275,9 @@ impl SecretSelector {
 pub struct SecretValues {
     /// In the order of the request, without the secrets that are unchanged.
     pub secrets: Vec<NamedValue>,
+    /// The current limits of the secrets that are unchanged, by name. A node of release 0.4 or older reports none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unchanged: BTreeMap<String, VersionLimits>,
 }
 
 /// A value that was read. It is wiped from memory when dropped.

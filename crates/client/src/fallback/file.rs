@@ -5,7 +5,7 @@ use crate::{Client, Omission, SettingsError};
 use conclave_age_file::DataKey;
 use conclave_files::{durable, fingerprint::Fingerprint};
 use conclave_outbound::format_time;
-use conclave_proto::store::{Location, NamedValue};
+use conclave_proto::store::{Location, NamedValue, VersionLimits};
 use conclave_types::plaintext;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,8 +35,8 @@ pub struct FallbackFile {
     pub(super) settings: Fallback,
     key: DataKey,
     scope: Scope,
-    /// The versions that were last written, and when.
-    last_write: Option<Snapshot<(String, u32)>>,
+    /// The versions that were last written with their limits, and when.
+    last_write: Option<Snapshot<(String, u32, Option<VersionLimits>)>>,
 }
 
 /// The result of one complete read.
@@ -121,13 +121,13 @@ impl FallbackFile {
         })
     }
 
-    /// Replaces the file, unless it got the same versions recently. The error is a warning, and leaves no outdated file.
+    /// Replaces the file, unless it got the same versions and limits recently. The error is a warning, and leaves no outdated file.
     pub fn save(&mut self, snapshot: &Snapshot<&NamedValue>) -> Result<(), String> {
         let versions = snapshot.secrets.iter();
         let versions = Snapshot {
             confirmed_ms: snapshot.confirmed_ms,
             secrets: versions
-                .map(|secret| (secret.name.clone(), secret.version))
+                .map(|secret| (secret.name.clone(), secret.version, secret.limits))
                 .collect(),
             omissions: snapshot.omissions.clone(),
             mounts: snapshot.mounts.clone(),

@@ -14,7 +14,7 @@ use crate::{
 };
 use conclave_client::{
     ClientError, Omission, OmissionReason, Snapshot, Start,
-    store::{NamedValue, SecretSelector},
+    store::{NamedValue, SecretSelector, VersionLimits},
 };
 use conclave_env::names::Variable;
 use futures::FutureExt;
@@ -241,6 +241,7 @@ impl<'a> Fetcher<'a> {
         let has_changed = !read.values.is_empty() || !names.iter().eq(self.secrets.keys());
         self.secrets.retain(|name, _| names.contains(name));
         self.remember(read.values);
+        self.update_limits(read.unchanged);
         self.omissions = omissions;
         Ok(has_changed)
     }
@@ -252,15 +253,20 @@ impl<'a> Fetcher<'a> {
             return Ok(true);
         }
         let (stores, selectors) = (&self.selection.stores, self.selectors(self.secrets.keys()));
-        let changed_values = match stores.get_many(self.session.client(), selectors).await {
-            Ok(values) => values,
+        let may_omit = |_: &Omission| false;
+        let read = match stores
+            .get_available(self.session.client(), selectors, &may_omit)
+            .await
+        {
+            Ok(read) => read,
             Err(error) => {
                 self.handle_error(&error).await;
                 return Err(error);
             }
         };
-        let has_changed = !changed_values.is_empty();
-        self.remember(changed_values);
+        let has_changed = !read.values.is_empty();
+        self.remember(read.values);
+        self.update_limits(read.unchanged);
         self.save_fallback();
         Ok(has_changed)
     }
@@ -347,6 +353,15 @@ impl<'a> Fetcher<'a> {
     fn remember(&mut self, values: Vec<NamedValue>) {
         let values = values.into_iter().map(|secret| (secret.name.clone(), secret));
         self.secrets.extend(values);
+    }
+
+    /// A version's limits can change after it was read, and the fallback file must have the current ones.
+    fn update_limits(&mut self, unchanged: BTreeMap<String, VersionLimits>) {
+        for (name, limits) in unchanged {
+            if let Some(secret) = self.secrets.get_mut(&name) {
+                secret.limits = Some(limits);
+            }
+        }
     }
 
     /// A prefix without any value is an error, because a typo or a missing permission looks the same.

@@ -73,19 +73,6 @@ impl Stores {
         Ok(page)
     }
 
-    pub(crate) async fn get_many(
-        &self,
-        client: &Client,
-        selectors: Vec<SecretSelector>,
-    ) -> Result<Vec<NamedValue>, ClientError> {
-        let mut values = Vec::new();
-        for (qualifier, selectors) in self.group(selectors) {
-            let store = client.store(self.mount_of(qualifier).1);
-            values.extend(qualify_values(qualifier, store.get_many(&selectors).await?));
-        }
-        Ok(values)
-    }
-
     pub(crate) async fn get_available(
         &self,
         client: &Client,
@@ -104,6 +91,9 @@ impl Stores {
             let read = store.get_available(&selectors, &may_omit).await?;
             all.omissions.extend(read.omissions.iter().map(qualify));
             all.values.extend(qualify_values(qualifier, read.values));
+            for (name, limits) in read.unchanged {
+                all.unchanged.insert(format!("{qualifier}{name}"), limits);
+            }
         }
         Ok(all)
     }

@@ -181,18 +181,38 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
         None => NativeError::from(failure.error),
     })?;
     let mut response = SecretValues::default();
-    for (selector, secret_value) in request.secrets.into_iter().zip(values) {
+    for ((selector, read), secret_value) in request.secrets.into_iter().zip(&reads).zip(values) {
         if let Some(secret_value) = secret_value {
-            let mut limits = VersionLimits::default();
-            limits.expires_ms = secret_value.expires_ms.map(calendar::to_date_ms);
-            limits.reads_left = secret_value.reads_left;
+            let limits = to_limits(secret_value.expires_ms, secret_value.reads_left);
             let mut value = NamedValue::new(selector.name, secret_value.version.get(), secret_value.value);
             value.limits = Some(limits);
             response.secrets.push(value);
+        } else if let Some(limits) = unchanged_limits(app, read)? {
+            response.unchanged.insert(selector.name, limits);
         }
     }
     // `Json` would reallocate its buffer, and leave copies of the values behind.
     Ok(ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&response)).into_response())
+}
+
+/// The limits of a version that a poll found unchanged. They can be edited, and a caller that stores the value must honor them.
+fn unchanged_limits(app: &AppState, read: &BatchRead) -> Result<Option<VersionLimits>, OperationError> {
+    let WantedVersion::ActiveUnless(version) = read.wanted else {
+        return Ok(None);
+    };
+    let (keyring, view) = (app.sealer.keyring()?, app.cluster.view());
+    let Some(id) = view.secret_at(&keyring.name_key(&read.name))? else {
+        return Ok(None);
+    };
+    let record = view.version(&id, version)?;
+    Ok(record.map(|record| to_limits(record.expires_ms, record.disclosures_left)))
+}
+
+fn to_limits(expires_ms: Option<u64>, reads_left: Option<u32>) -> VersionLimits {
+    let mut limits = VersionLimits::default();
+    limits.expires_ms = expires_ms.map(calendar::to_date_ms);
+    limits.reads_left = reads_left;
+    limits
 }
 
 /// Each read spends one use of a limited token. One with too few would be used up by a batch that returns nothing.

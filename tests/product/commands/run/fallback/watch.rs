@@ -5,7 +5,11 @@ use super::{
     rotate, run, run_script,
 };
 use crate::commands::run::supervisor::{IDLE, Supervisor, WATCH};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, requests::audit};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually,
+    requests::audit,
+    scaleway::{Scaleway, id},
+};
 use serde_json::json;
 use std::{fs, process::Command};
 
@@ -78,6 +82,23 @@ async fn a_watch_confirms_the_file_and_a_denial_deletes_it() {
         .await;
     assert!(!file_path(&cluster).exists());
     assert_eq!(supervisor.starts(), 1, "{}", supervisor.output());
+}
+
+#[tokio::test]
+async fn a_watch_learns_of_a_new_limit_without_a_read() {
+    let cluster = cluster_with(&[]).await;
+    add_approle(&cluster).await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let secret = scaleway.create("A", json!({"path": "/app"})).await;
+    scaleway.add(id(&secret), b"one").await;
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    let reads = read_count(&cluster).await;
+    let version = format!("secrets/{}/versions/1", id(&secret));
+    let body = json!({"ephemeral_properties": {"expires_once_accessed": true, "action": "disable"}});
+    scaleway.patch(&version, body).await.expect(200);
+    supervisor.wait_for(r#""app/A" has a read limit"#).await;
+    assert!(!file_path(&cluster).exists());
+    assert_eq!(read_count(&cluster).await, reads);
 }
 
 #[tokio::test]
