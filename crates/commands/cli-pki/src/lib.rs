@@ -45,7 +45,7 @@ pub use import::{enable_mount, parse_issuer_name};
 pub use inventory::Inventory;
 pub use issue::LocalKeyType;
 pub use krl::MountKrl;
-pub use local_order::{LocalOrder, SignedCertificate};
+pub use local_order::{LocalKey, LocalOrder, SignedCertificate};
 pub use mount::{Engine, ISSUER, MountArgs, ROLE};
 pub use revocation::{Revocations, read_krl, send_revocation};
 pub use revoke::{Revoke, RevokedCertificate, visible_mounts};

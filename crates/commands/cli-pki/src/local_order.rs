@@ -9,6 +9,7 @@ use conclave_client::KeyedAnswer;
 use conclave_key_algorithms::KeyType;
 use conclave_vault_client::{Phrase, required_key};
 use conclave_x509::KeyKind;
+use futures::{FutureExt, future::BoxFuture};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -22,6 +23,15 @@ pub struct LocalOrder {
     key_type: Option<KeyType>,
     is_key_type_fixed: bool,
     ttl_s: Option<u64>,
+    /// How many keys in a row the role has rejected.
+    rejections: usize,
+}
+
+/// A new private key, and the request for its certificate.
+pub struct LocalKey {
+    pub pem: Zeroizing<String>,
+    /// The fields of `sign/ROLE`.
+    pub fields: Value,
 }
 
 /// A response of `sign/ROLE`.
@@ -58,6 +68,7 @@ impl LocalOrder {
             key_type: key_type.map(LocalKeyType::key_type),
             is_key_type_fixed: key_type.is_some(),
             ttl_s,
+            rejections: 0,
         })
     }
 
@@ -66,26 +77,35 @@ impl LocalOrder {
         &mut self,
         send: impl Fn(Value) -> F,
     ) -> Result<(T, Zeroizing<String>), CliError> {
-        let mut rejections = 0;
         loop {
-            let (key, fields) = self.generate().await?;
-            match send(fields).await {
-                Err(error) if rejections < KEY_REJECTIONS_MAX && self.adopt_required_key(&error) => {
-                    rejections += 1;
-                }
-                response => return Ok((response?, key)),
+            let LocalKey { pem, fields } = self.generate().await?;
+            let response = send(fields).await;
+            if !self.needs_new_key(response.as_ref().err()) {
+                return Ok((response?, pem));
             }
         }
     }
 
-    /// A new private key in PEM, and the fields of the request.
-    async fn generate(&self) -> Result<(Zeroizing<String>, Value), CliError> {
-        let names = Names::parse(&self.names)?;
-        let (key, mut fields) = names.with_new_key(self.key_type).await?;
-        if let Some(ttl_s) = self.ttl_s {
-            fields["ttl"] = format!("{ttl_s}s").into();
+    /// Generates a key. After the first poll, an RSA key progresses on another thread until the future is dropped.
+    pub fn generate(&self) -> BoxFuture<'static, Result<LocalKey, CliError>> {
+        let (names, key_type, ttl_s) = (self.names.clone(), self.key_type, self.ttl_s);
+        async move {
+            let names = Names::parse(&names)?;
+            let (pem, mut fields) = names.with_new_key(key_type).await?;
+            if let Some(ttl_s) = ttl_s {
+                fields["ttl"] = format!("{ttl_s}s").into();
+            }
+            Ok(LocalKey { pem, fields })
         }
-        Ok((key, fields))
+        .boxed()
+    }
+
+    /// Takes the outcome of each request of `sign/ROLE`, and returns whether to repeat it with a new key.
+    pub fn needs_new_key(&mut self, error: Option<&CliError>) -> bool {
+        let is_rejected =
+            self.rejections < KEY_REJECTIONS_MAX && error.is_some_and(|error| self.adopt_required_key(error));
+        self.rejections = if is_rejected { self.rejections + 1 } else { 0 };
+        is_rejected
     }
 
     /// Adopts the type of key that an error of `sign/ROLE` names, because a token that may sign often cannot read the role.

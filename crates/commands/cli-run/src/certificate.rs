@@ -2,23 +2,29 @@
 
 use crate::{
     CliError,
+    credentials::Credentials,
     output::{Format, print_stderr},
     session::{Deadline, Session},
     units,
+    watcher::idle,
 };
 use clap::{ArgGroup, Args};
 use conclave_backoff::Backoff;
 use conclave_cli_connection::vault::client_in_namespace;
 use conclave_cli_io::exit::with_context;
-use conclave_cli_pki::{LocalKeyType, LocalOrder, ROLE, SignedCertificate};
+use conclave_cli_pki::{LocalKey, LocalKeyType, LocalOrder, ROLE, SignedCertificate};
 use conclave_client::{ClientError, KeyedAnswer};
 use conclave_outbound::jittered;
 use conclave_vault_client::{Reason, VaultRequest, is_segment};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, MaybeDone, maybe_done},
+};
 use jiff::Timestamp;
 use reqwest::Method;
 use serde::Deserialize;
-use serde_json::Value;
-use std::time::Duration;
+use std::{future, pin::Pin, time::Duration};
+use tokio::time::sleep;
 use zeroize::Zeroizing;
 
 pub(crate) const KEY_VARIABLE: &str = "TLS_KEY_FILE";
@@ -80,6 +86,8 @@ pub(crate) struct Certificate {
     namespace: String,
     /// `None` until [`Self::obtain`] succeeds.
     current: Option<KeyPair>,
+    /// The key of a renewal that is under way. An RSA key can take longer than a lease lasts, so the watch continues.
+    next_key: Option<MaybeDone<BoxFuture<'static, Result<LocalKey, CliError>>>>,
     /// How often to ask whether it is revoked.
     check_interval: Duration,
     backoff: Backoff,
@@ -129,6 +137,7 @@ impl CertificateArgs {
             order: LocalOrder::new(common_name, &self.alt_name, self.key_type, self.certificate_ttl_s)?,
             namespace: String::new(),
             current: None,
+            next_key: None,
             check_interval,
             backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
             failure: None,
@@ -152,15 +161,35 @@ impl Role {
 }
 
 impl Certificate {
+    /// Keeps the token and the leases valid while it waits for a key.
     pub(crate) async fn obtain_first(
         &mut self,
-        session: &Session<'_>,
+        session: &mut Session<'_>,
+        mut credentials: Option<&mut Credentials>,
         namespace: Option<&str>,
         format: Format,
     ) -> Result<(), CliError> {
         session.require_token("--certificate needs a token, because PKI roles accept no other credential")?;
         namespace.unwrap_or_default().clone_into(&mut self.namespace);
-        self.obtain(session, format).await
+        let mut next_key = self.order.generate();
+        loop {
+            let key = tokio::select! {
+                biased;
+                key = &mut next_key => Some(key?),
+                () = idle(Duration::MAX, session, credentials.as_deref_mut()) => None,
+            };
+            if let Some(key) = key {
+                if self.obtain(key, session, format).await? {
+                    return Ok(());
+                }
+                next_key = self.order.generate();
+            } else {
+                session.maintain().await;
+                if let Some(credentials) = &mut credentials {
+                    credentials.advance(session);
+                }
+            }
+        }
     }
 
     /// Each of [`VARIABLES`] with its file's content.
@@ -171,25 +200,43 @@ impl Certificate {
         VARIABLES.into_iter().zip(contents)
     }
 
-    /// The time until [`Self::maintain`] has something to do.
-    pub(crate) fn idle_time(&self) -> Duration {
-        let deadlines = self.current.iter();
-        let deadlines =
-            deadlines.flat_map(|current| current.next_check.into_iter().chain([current.next_renewal]));
-        deadlines.map(Deadline::remaining).min().unwrap_or(Duration::MAX)
+    /// Waits until [`Self::maintain`] has something to do. It can be cancelled at any time.
+    pub(crate) async fn wait_until_due(&mut self) {
+        match (&mut self.next_key, &self.current) {
+            (Some(next_key), _) => next_key.await,
+            (None, Some(current)) => {
+                let next_check = current.next_check.map_or(Duration::MAX, Deadline::remaining);
+                sleep(current.next_renewal.remaining().min(next_check)).await;
+            }
+            (None, None) => future::pending().await,
+        }
     }
 
-    /// Checks for a revocation and renews, if either is due. After a failure, the certificate stays in use.
+    /// Checks for a revocation and renews, if either is due. It never waits for a key. After a failure, the certificate stays
+    /// in use.
     pub(crate) async fn maintain(&mut self, session: &mut Session<'_>) {
-        if self.needs_replacement(session).await {
-            match self.obtain(session, Format::Text).await {
-                Ok(()) => {
+        if self.next_key.is_none() && self.needs_replacement(session).await {
+            self.next_key = Some(maybe_done(self.order.generate()));
+        }
+        while let Some(key) = self.take_generated_key() {
+            let result = match key {
+                Ok(key) => self.obtain(key, session, Format::Text).await,
+                Err(error) => Err(error),
+            };
+            match result {
+                Ok(true) => {
                     self.backoff.reset();
                     self.failure = None;
                 }
+                Ok(false) => self.next_key = Some(maybe_done(self.order.generate())),
                 Err(error) => self.plan_retry(&error, session),
             }
         }
+    }
+
+    fn take_generated_key(&mut self) -> Option<Result<LocalKey, CliError>> {
+        self.next_key.as_mut()?.now_or_never()?;
+        Pin::new(&mut self.next_key.take()?).take_output()
     }
 
     async fn needs_replacement(&mut self, session: &Session<'_>) -> bool {
@@ -231,14 +278,20 @@ impl Certificate {
         false
     }
 
-    async fn obtain(&mut self, session: &Session<'_>, format: Format) -> Result<(), CliError> {
+    /// Has the key signed, and starts to use it. Returns false if the role requires a key of another type or size.
+    async fn obtain(
+        &mut self,
+        key: LocalKey,
+        session: &Session<'_>,
+        format: Format,
+    ) -> Result<bool, CliError> {
         let path = format!("{}/sign/{}", self.role.mount, self.role.name);
-        let namespace = self.namespace.as_str();
-        let sign = |fields: Value| {
-            let request = VaultRequest::write(&path, &fields);
-            async move { send(session, namespace, &request).await }
-        };
-        let (response, key) = self.order.sign(sign).await?;
+        let request = VaultRequest::write(&path, &key.fields);
+        let response = send(session, &self.namespace, &request).await;
+        if self.order.needs_new_key(response.as_ref().err()) {
+            return Ok(false);
+        }
+        let response = response?;
         let certificate = SignedCertificate::from_response(&response)?;
         // `not_before` is backdated, so it only limits the lifetime for a clock that is behind.
         let start_s = Timestamp::now().as_second().max(certificate.not_before_s);
@@ -253,13 +306,13 @@ impl Certificate {
         }
         let has_lease = !response.read::<Lease>()?.lease_id.is_empty();
         self.current = Some(KeyPair {
-            key,
+            key: key.pem,
             certificate,
             next_renewal: Deadline::after(renewal_delay(Duration::from_secs(lifetime_s))),
             next_check: Some(Deadline::after(self.check_interval)),
             lease_holder: has_lease.then(|| session.token_generation()),
         });
-        Ok(())
+        Ok(true)
     }
 
     fn plan_retry(&mut self, error: &CliError, session: &mut Session<'_>) {

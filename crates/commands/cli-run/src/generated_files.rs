@@ -3,6 +3,7 @@
 use crate::{
     CliError,
     certificate::{self, Certificate},
+    credentials::Credentials,
     fetcher::Fetcher,
     named_files::NamedFiles,
     output::Format,
@@ -53,13 +54,16 @@ impl GeneratedFiles {
     pub(super) async fn add_first(
         &mut self,
         values: Values,
-        fetcher: &Fetcher<'_>,
+        fetcher: &mut Fetcher<'_>,
+        credentials: Option<&mut Credentials>,
         format: Format,
     ) -> Result<Values, CliError> {
         let mut values = self.add_to(values)?;
         if let Some(certificate) = &mut self.certificate {
-            let (session, namespace) = (&fetcher.session, fetcher.namespace());
-            certificate.obtain_first(session, namespace, format).await?;
+            let namespace = fetcher.namespace().map(str::to_owned);
+            certificate
+                .obtain_first(&mut fetcher.session, credentials, namespace.as_deref(), format)
+                .await?;
             self.add_certificate(&mut values);
         }
         Ok(values)

@@ -169,7 +169,11 @@ impl Run {
         }
         let program = self.program(&fetcher);
         let values = match first_values(&mut fetcher, &program, format).await {
-            Ok(values) => generated_files.add_first(values, &fetcher, format).await,
+            Ok(values) => {
+                generated_files
+                    .add_first(values, &mut fetcher, None, format)
+                    .await
+            }
             error => error,
         };
         if let Ok(values) = &values {
@@ -268,7 +272,7 @@ impl Run {
         let values = tokio::select! {
             biased;
             signal = interruption(&mut signals) => return Ok(Ending::Interrupted(signal)),
-            values = generated_files.add_first(values, fetcher, format) => values?,
+            values = generated_files.add_first(values, fetcher, Some(&mut *credentials), format) => values?,
         };
         report_shadowed(&values.shadowed, format);
         let watcher = Watcher::new(

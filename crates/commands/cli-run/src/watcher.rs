@@ -5,7 +5,7 @@
 
 use super::{
     credentials::Credentials, fetcher::Fetcher, generated_files::GeneratedFiles, launch::Program,
-    values::Values,
+    session::Session, values::Values,
 };
 use crate::{
     CliError, omissions,
@@ -136,17 +136,13 @@ impl<'a, 'session> Watcher<'a, 'session> {
             if remaining.is_zero() || (has_new_token && self.has_failed) {
                 return None;
             }
-            let mut idle_time = remaining.min(session.idle_time()).min(SLEEP_MAX);
-            if let Some(certificate) = &self.generated_files.certificate {
-                idle_time = idle_time.min(certificate.idle_time());
-            }
-            let Some(credentials) = &mut self.credentials else {
-                sleep(idle_time).await;
-                continue;
-            };
-            let idle_time = idle_time.min(credentials.idle_time());
-            if let Ok(event) = timeout(idle_time, credentials.next_event()).await {
-                credentials.handle(event, session);
+            let wait = idle(remaining, session, self.credentials.as_deref_mut());
+            match &mut self.generated_files.certificate {
+                Some(certificate) => tokio::select! {
+                    () = wait => {}
+                    () = certificate.wait_until_due() => {}
+                },
+                None => wait.await,
             }
         }
     }
@@ -231,5 +227,21 @@ impl<'a, 'session> Watcher<'a, 'session> {
                 "conclave: the program keeps running with its current values: {error}{hint}"
             ));
         }
+    }
+}
+
+/// Waits until the token or the credentials need attention, but at most `time_max`. It can be cancelled at any time.
+pub(super) async fn idle(
+    time_max: Duration,
+    session: &mut Session<'_>,
+    credentials: Option<&mut Credentials>,
+) {
+    let idle_time = time_max.min(session.idle_time()).min(SLEEP_MAX);
+    let Some(credentials) = credentials else {
+        return sleep(idle_time).await;
+    };
+    let idle_time = idle_time.min(credentials.idle_time());
+    if let Ok(event) = timeout(idle_time, credentials.next_event()).await {
+        credentials.handle(event, session);
     }
 }

@@ -195,6 +195,34 @@ async fn a_renewal_follows_a_change_of_the_required_key() {
 }
 
 #[tokio::test]
+async fn the_watch_continues_while_a_key_is_generated() {
+    let cluster = cluster_with_ca().await;
+    let supervisor = start_reporting(&cluster, &format!("{CERTIFICATE} --prefix web/")).await;
+    let [mut serial, ..] = set(&supervisor, 0).await;
+    conclave(&cluster, "api patch pki/roles/default key_type=rsa key_bits=8192");
+    // With luck, even such a key is found before the next poll.
+    for round in 0..5 {
+        conclave(
+            &cluster,
+            &format!("pki revoke --serial {serial} --mount pki --yes"),
+        );
+        eventually("the renewal starts", TIMEOUT, async || {
+            let output = supervisor.output();
+            (output.matches("replacing it").count() > round)
+                .then_some(())
+                .ok_or(output)
+        })
+        .await;
+        rotate(&cluster, "web/GREETING", &format!("hello-{round}")).await;
+        if set(&supervisor, 2 * round + 1).await[0] == serial {
+            return;
+        }
+        [serial, ..] = set(&supervisor, 2 * round + 2).await;
+    }
+    panic!("each rotation waited for the key: {}", supervisor.output());
+}
+
+#[tokio::test]
 async fn a_revoked_certificate_or_chain_is_replaced() {
     let cluster = cluster_with_ca().await;
     let supervisor = start_reporting(&cluster, CERTIFICATE).await;
