@@ -2,7 +2,7 @@
 # Tests a rolling upgrade under load from a released build to this one: no write is lost and no node halts. Before that,
 # one node is upgraded and rolled back. A release with the segment log (0.2 and later) continues on the same data; one with
 # the RocksDB log (0.1) must reject it, and rejoins with an empty data directory. Afterwards the released CLI
-# and the released verify_audit.py must still export and verify one secret's audit entries.
+# and the released verify_audit.py must still export and verify one secret's audit entries, and a period with a policy change.
 #   tests/upgrade.sh [RELEASED [PROGRAM]]     by default the last release, and the program that `make dev` builds
 # RELEASED_COMMIT is the commit of RELEASED. The default is the one that it reports, or else that of 0.4 or 0.3.
 # Needs curl, jq and Python's `cryptography`.
@@ -84,7 +84,7 @@ main() {
     compgen -G "$folder/cluster/$node/data/state/*/audit-*.segment" >/dev/null || fail "$node has no segment file"
   done
 
-  step "export and verify one secret with the released tools"
+  step "export and verify one secret and one period with the released tools"
   export_and_verify
 
   step "nothing is lost"
@@ -171,7 +171,7 @@ all_have_the_newest_version() {
 
 # The secret has entries from before the upgrade, in segment files and in the open segment.
 export_and_verify() {
-  local bundle=$folder/bundle keys
+  local bundle=$folder/bundle keys since
   expect audited "$("$released" get audited)"
   # A node that rejoined with an empty data directory has a new key.
   keys=$(cat "$folder/keys" <("$released" audit key) | sort -u)
@@ -186,6 +186,14 @@ export_and_verify() {
   if "$released" audit verify "$bundle.short" --key "$keys" || python3 "$folder/verify_audit.py" "$bundle.short" "$keys"; then
     fail "a bundle without one entry was accepted"
   fi
+
+  # The entry of a policy change has a summary, a field that the release does not know.
+  since=$(now)
+  vault "${CONCLAVE_ADDRESSES%%,*}/v1/sys/policies/acl/summarized" --data '{"policy": "path \"a\" { capabilities = [\"read\"] }"}'
+  "$released" audit export --output "$bundle.period" --since "$since" --previous "$folder/checkpoint"
+  expect created "$(jq -r '.opening.plain // empty | fromjson | select(.detail == "vault policy summarized") | .summary' "$bundle.period")"
+  "$released" audit verify "$bundle.period" --key "$keys" --previous "$folder/checkpoint"
+  python3 "$folder/verify_audit.py" "$bundle.period" "$keys" --previous "$folder/checkpoint"
 }
 
 # Puts secrets forever, alternating between the CLIs of the two builds, because old clients must keep working.

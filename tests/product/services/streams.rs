@@ -273,6 +273,32 @@ async fn events_from_every_api_match_the_schemas() {
 }
 
 #[tokio::test]
+async fn an_audit_entry_and_its_event_summarize_a_change() {
+    const SUMMARY: &str = "member ada added";
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let vault = Vault::root(&cluster);
+    let ada = vault.post("identity/entity", json!({"name": "ada"})).await;
+    let members = json!({"member_entity_ids": [ada.expect(200).json()["data"]["id"]]});
+    vault.post("identity/group/name/ops", json!({})).await.expect(200);
+    vault.post("identity/group/name/ops", members).await.expect(204);
+    cluster.client().put(LAST_SECRET, b"value").await.expect("a put");
+
+    let listed = cluster.command().args(["audit", "list", "--json"]).output();
+    let listed = String::from_utf8(listed.expect("it runs").stdout).expect("text");
+    let entry = listed
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("JSON"))
+        .find(|entry| entry["summary"] == SUMMARY)
+        .unwrap_or_else(|| panic!("no summary in:\n{listed}"));
+    assert_eq!(entry["asked"]["path"], "identity/group/name/ops");
+
+    let followed = FollowCommand::start(&cluster, &["audit", "follow", "--after", "0"]);
+    let events = followed.read_until(is_last).await;
+    let event = events.iter().find(|event| event["data"]["id"] == entry["id"]);
+    assert_eq!(event.expect("the entry's event")["data"]["summary"], SUMMARY);
+}
+
+#[tokio::test]
 async fn a_stream_closes_with_a_reason_on_revocation_and_shutdown() {
     let mut cluster = TestCluster::builder()
         .nodes(1)

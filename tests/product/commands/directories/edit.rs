@@ -1,6 +1,6 @@
 //! `conclave edit`, with shell scripts as editors.
 
-use super::{Cli, put_all, put_single_read, start};
+use super::{Cli, assert_last_change, put_all, put_single_read, start};
 use conclave_testkit::{BINARY, TestCluster, eventually, terminal::Terminal};
 use std::{
     fs,
@@ -59,6 +59,7 @@ async fn only_the_edits_are_written() {
 
     let script = r#"sed -i 's/^A: .*/A: 0123/; /^B:/d' "$1"; echo 'C: hunter2' >> "$1""#;
     let printed = edit(&cluster, "app/", script, 0);
+    assert_last_change(&cli, "edit", 3);
     assert!(
         printed.contains("Plan: 1 create, 1 soft-delete, 1 update."),
         "{printed}"

@@ -22,6 +22,16 @@ fn put_all(cli: &Cli<'_>, secrets: &[(&str, &str)]) {
     }
 }
 
+/// Asserts the title and the number of events of the newest change in history.
+#[track_caller]
+fn assert_last_change(cli: &Cli<'_>, title: &str, event_count: usize) {
+    let change = cli.json("history --limit 1")["changes"][0].take();
+    assert!(
+        change["title"] == title && change["event_count"] == event_count,
+        "{change}"
+    );
+}
+
 /// Creates a secret whose value, `once`, can be read once.
 async fn put_single_read(cluster: &TestCluster, directory: &str, name: &str) {
     let scaleway = Scaleway::full(cluster).await;

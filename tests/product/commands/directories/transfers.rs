@@ -1,6 +1,6 @@
 //! `conclave move`, `copy`, `diff` and `delete --prefix`.
 
-use super::{Cli, put_all, put_single_read, start};
+use super::{Cli, assert_last_change, put_all, put_single_read, start};
 use conclave_testkit::terminal::Terminal;
 
 #[tokio::test]
@@ -31,6 +31,7 @@ async fn a_move_keeps_versions_and_overwrites_nothing() {
     cli.expect("move old/ new/ --skip-blocked --dry-run", 0, &["with 3 versions"]);
     cli.expect("get new/a", 3, &[]);
     cli.expect("move old/ new/ --skip-blocked --yes", 0, &["2 secrets changed"]);
+    assert_last_change(&cli, "move", 2);
     for (arguments, value) in [
         ("a", "2"),
         ("a --version 1", "1"),
@@ -58,6 +59,32 @@ async fn a_move_keeps_versions_and_overwrites_nothing() {
     cli.expect("move new other --yes", 3, &["slash"]);
     cli.succeed("mount create team");
     cli.expect("move new/ team//new/ --yes", 5, &["conclave copy"]);
+}
+
+#[tokio::test]
+async fn an_interrupted_move_resumes() {
+    let cluster = start().await;
+    let cli = Cli::administrator(&cluster);
+    let secrets = [("old/a", "a"), ("old/b", "b"), ("old/c", "c"), ("old/d", "d")];
+    put_all(&cli, &secrets);
+    let writer = cli.with_rules("writer", &[("secret/*", "create read update delete list")]);
+    // Each token has one more use, until one runs out between the writes.
+    let moved_count = (1..50).find_map(|uses| {
+        let token = cli.succeed(&format!("token create --policy writer --uses {uses}"));
+        let printed = cli
+            .with_token(token.trim())
+            .expect("move old/ new/ --yes", 4, &[]);
+        (1..4).find(|count| printed.contains(&format!("{count} of 4 steps are done")))
+    });
+    let moved_count: usize = moved_count.expect("an interrupted move");
+    assert_last_change(&cli, "move", moved_count);
+
+    writer.succeed("move old/ new/ --yes");
+    assert_last_change(&cli, "move", secrets.len() - moved_count);
+    for (_, name) in secrets {
+        assert_eq!(cli.succeed(&format!("get new/{name}")), name);
+        cli.expect(&format!("get old/{name}"), 3, &[]);
+    }
 }
 
 #[tokio::test]
@@ -118,6 +145,7 @@ async fn a_copy_reaches_other_mounts_and_diff_shows_values_only_on_request() {
         0,
         &["2 create, 1 update"],
     );
+    assert_last_change(&cli, "copy", 3);
     cli.expect(
         "copy dev/ team//qa/ --skip-blocked",
         0,
@@ -136,6 +164,7 @@ async fn a_directory_is_deleted_only_in_a_chosen_way() {
     cli.expect("delete --prefix app --yes", 2, &["--soft", "--destroy"]);
     cli.expect("delete app/a --dry-run --yes", 2, &["--soft", "--destroy"]);
     cli.expect("delete --prefix app --soft --yes", 0, &["2 secrets changed"]);
+    assert_last_change(&cli, "delete", 2);
     cli.expect("get app/a", 3, &[]);
     cli.expect("delete --prefix app --soft --yes", 0, &["Nothing to do"]);
     cli.succeed("secret restore app/a");
@@ -146,6 +175,7 @@ async fn a_directory_is_deleted_only_in_a_chosen_way() {
         cli.json("delete --prefix app --destroy --yes")["steps"][1]["outcome"],
         "done"
     );
+    assert_last_change(&cli, "delete", 2);
     cli.expect("delete --prefix app --destroy --yes", 3, &[]);
     cli.succeed("delete --prefix app --destroy --yes --if-exists");
     assert_eq!(cli.succeed("get apple"), "c");
