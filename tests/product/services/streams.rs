@@ -485,6 +485,19 @@ mod slow {
     use super::*;
 
     #[tokio::test]
+    async fn a_change_stream_with_a_certificate_closes_without_a_quorum() {
+        let mut cluster = TestCluster::builder().nodes(3).start().await;
+        let client = StreamClient::new(&cluster, &cluster.administrator());
+        let mut stream = client.open(0, EVENTS).await.expect("a stream");
+        cluster.kill(1).await;
+        cluster.kill(2).await;
+        // Heartbeats would keep it waiting.
+        let events = timeout(TIMEOUT, stream.events(1)).await.expect("it closes");
+        assert_eq!(events[0]["type"], CLOSING);
+        assert_eq!(events[0]["data"], json!({"reason": "unavailable"}));
+    }
+
+    #[tokio::test]
     async fn resuming_during_pruning_reports_every_gap() {
         let cluster = TestCluster::builder()
             .nodes(1)

@@ -85,7 +85,8 @@ impl Timelines {
         let Some(since_ms) = request.to_ms.or(starts.into_iter().flatten().min()) else {
             let change = change.unwrap_or_default();
             return Err(TaskError::not_found(format!(
-                "no change {change} was found among the selected objects that you may see"
+                "no change {change} was found among the selected objects that you may see; if it changed others, ask \
+                 someone who may read them, or who has `audit`"
             )));
         };
         let has_name = request.secrets.iter().any(|filter| filter.name.is_some())

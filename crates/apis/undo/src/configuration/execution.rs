@@ -49,6 +49,10 @@ pub(crate) async fn execute(api: &Api, steps: &[ObjectStep], writes: Vec<Write>,
             Ok(()) if phase == Phase::NestedGroup => {
                 record_failure(result, "it was created without its members")
             }
+            Ok(()) if step.kind == "policy" => record_failure(
+                result,
+                "it has an interim text, which may deny requests until you repeat the undo",
+            ),
             Ok(()) => record_failure(result, "only its removals were made"),
             Err(error) => return record_failure(result, &error.message),
         }

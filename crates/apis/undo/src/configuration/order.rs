@@ -94,6 +94,7 @@ async fn order_in_namespace(
     read_texts(api, &mut texts).await?;
     let (mut ordered, mut permissions) = (Vec::<Write>::new(), Permissions::default());
     let mut candidates = interim_candidates(api, &own_steps).await?;
+    let all_candidates = candidates.clone();
     loop {
         let stuck_indexes = match schedule(steps, writes, graphs.each_ref(), &texts) {
             Ok(rest) => {
@@ -123,7 +124,11 @@ async fn order_in_namespace(
             }
         }
         if ordered.len() == count {
-            report.refusal = Some(refusal(&steps[stuck_indexes[0]], graphs.each_ref(), &texts));
+            let mut stuck_steps = stuck_indexes.iter().map(|&index| &steps[index]);
+            let own_policy =
+                stuck_steps.find(|step| step.kind == "policy" && !all_candidates.contains(&node_of(step)));
+            let step = &steps[stuck_indexes[0]];
+            report.refusal = Some(refusal(step, own_policy, graphs.each_ref(), &texts));
             return Ok(Vec::new());
         }
     }
@@ -189,14 +194,20 @@ fn interim_warning(steps: &[ObjectStep], writes: &[Write]) -> String {
     )
 }
 
-fn refusal(step: &ObjectStep, graphs: [&Graph; 2], texts: &Texts) -> String {
+/// `own_policy` waits too, and got no interim text because the caller may have it.
+fn refusal(step: &ObjectStep, own_policy: Option<&ObjectStep>, graphs: [&Graph; 2], texts: &Texts) -> String {
     let unknown_paths = unknown_paths_of(step, graphs, texts);
     // Undoing the objects one by one is no advice: that has the same effect, unchecked.
-    let advice = match Vec::from_iter(unknown_paths.into_iter().take(UNKNOWN_PATHS_MAX)).join(", ") {
-        paths if paths.is_empty() => "Make".to_owned(),
-        paths => {
+    let paths = Vec::from_iter(unknown_paths.into_iter().take(UNKNOWN_PATHS_MAX)).join(", ");
+    let advice = match own_policy {
+        _ if !paths.is_empty() => {
             format!("The rules of {paths} are unknown. Try again with a token that may read them, or make")
         }
+        Some(policy) => format!(
+            "An interim text for {} could lock you out. Try again with a token that does not have it, or make",
+            policy.subject
+        ),
+        None => "Make".to_owned(),
     };
     format!(
         "between the step for {} and the others, someone might have access that they have neither before nor after. \

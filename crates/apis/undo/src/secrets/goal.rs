@@ -147,7 +147,11 @@ impl Goal {
             }
             _ if is_destroyed => return Decision::Impossible(DESTROYED.to_owned()),
             _ if is_gone && !is_scheduled(&mut timeline.selected()) => return Decision::Conflict,
-            Some(_) if is_gone => return Decision::Impossible("another secret has its name now".to_owned()),
+            Some(_) if is_gone => {
+                return Decision::Impossible(
+                    "another secret has its name now; move or delete that one first".to_owned(),
+                );
+            }
             // Nothing describes a secret whose deletion is scheduled.
             None if is_gone => {
                 actions = vec![Action::Restore];

@@ -21,6 +21,7 @@ use crate::{
 };
 use bytes::Bytes;
 use conclave_audit::log_name;
+use conclave_cluster::node::Freshness;
 use conclave_identity::{AuthenticatedCaller, CallerAuthError, ConnectionIdentity, PreconditionGranularity};
 use conclave_proto::events::ClosingReason;
 use conclave_seal::SealedReason;
@@ -380,6 +381,12 @@ impl StreamSession {
             }
             // Boxed, so that a waiting stream does not hold the memory for it.
             Box::pin(self.recheck_caller()).await?;
+            // Checking a certificate needs no quorum, but a heartbeat tells a watcher that it has missed nothing.
+            let is_unconfirmed =
+                self.filter.streamed == StreamKind::Changes && self.caller.basis.grants_now().is_none();
+            if is_unconfirmed && next.is_none() && now >= self.heartbeat_due {
+                self.confirm(self.heartbeat_due).await?;
+            }
         }
         // For every batch: it may hold the first change in a new mount.
         let names_mounts = self.caller.grants.mount_paths().next().is_some();
@@ -422,10 +429,15 @@ impl StreamSession {
         if !is_far(local_ms) {
             return Ok(false);
         }
+        let freshness = self.confirm(since).await?;
+        Ok(is_far(freshness.now_ms()) && self.streams.operations.is_still_authorized(&self.caller))
+    }
+
+    /// Waits for a read barrier that started at or after `since`.
+    async fn confirm(&self, since: Instant) -> Result<Freshness, ClosingReason> {
         let barrier = self.streams.source.read_barrier(Instant::now() + CHECK_INTERVAL);
         let freshness = self.streams.barrier.confirm(since, barrier).await;
-        let freshness = freshness.ok_or(ClosingReason::Unavailable)?;
-        Ok(is_far(freshness.now_ms()) && self.streams.operations.is_still_authorized(&self.caller))
+        freshness.ok_or(ClosingReason::Unavailable)
     }
 
     async fn recheck_caller(&mut self) -> Result<(), ClosingReason> {
