@@ -43,8 +43,9 @@ impl Server {
             overrides,
         };
         let cores = available_parallelism().map_or(1, NonZero::get);
+        // A Raft round is a chain of short tasks, and idle workers are woken for each. A small host cannot afford that.
         let raft = runtime(
-            Builder::new_multi_thread().worker_threads((cores / 2).clamp(2, 4)),
+            Builder::new_multi_thread().worker_threads((cores / 2).clamp(1, 4)),
             "raft-worker",
         )?;
         let requests = runtime(&mut Builder::new_multi_thread(), "request-worker")?;
