@@ -560,7 +560,10 @@ pub(super) fn distinguish(person: &Person) -> String {
     let mut facts: Vec<String> = person
         .logins
         .iter()
-        .map(|login| format!("{} at {}", login.name, login.mount))
+        .map(|login| match login.mount.as_str() {
+            "" => format!("{} at a removed auth method", login.name),
+            mount => format!("{} at {mount}", login.name),
+        })
         .collect();
     if facts.is_empty() {
         facts.push(format!("{}, no login", person.name));
