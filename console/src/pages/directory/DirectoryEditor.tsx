@@ -4,7 +4,7 @@ import { Download, Eye, EyeOff, FileUp, Plus } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 import { getPermissions, parseEnvFile, type SecretAction } from "../../api/secrets";
-import { Banner, Button, Card, Checkbox, type Column, Menu, SafeText, Spinner } from "../../components";
+import { Badge, Banner, Button, Card, Checkbox, type Column, Menu, SafeText, Spinner } from "../../components";
 import { mapConcurrently } from "../../lib/concurrency";
 import { formatNumber, plural, sentence } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
@@ -242,8 +242,10 @@ function Rows({ context, problems, empty, isBusy, onTask, onDownload }: RowsProp
         }
         if (row.kind !== "directory") return null;
         const { mount, name } = row.directory;
+        const changeCount = row.isOpen ? 0 : draft.changes.filter((change) => change.name.startsWith(name)).length;
         return (
           <span class="row value-cell">
+            {changeCount > 0 && <Badge tone="accent">{formatNumber(changeCount)} unsaved</Badge>}
             <span class="grow" />
             <OpenLink path={directoryPath(row.directory)} />
             <Menu
