@@ -46,7 +46,9 @@ export function UndoDialog({ change, filters, onChanged, onClose }: UndoProps) {
         const report = await undo({ ...request, plan: next, skip_changed: skipsChanged }, label);
         const steps = [...done, ...report.steps];
         if (report.is_complete) {
-          announce(`Undone in ${plural(steps.length, "step")}.`, report, plan.data);
+          const skippedCount = report.conflicts.length;
+          const skipped = skippedCount > 0 ? ` Skipped ${plural(skippedCount, "changed object")}.` : "";
+          announce(`Undone in ${plural(steps.length, "step")}.${skipped}`, report, plan.data);
           return onClose();
         }
         setResult({ ...report, steps });

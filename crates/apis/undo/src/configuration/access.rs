@@ -24,7 +24,7 @@ pub(crate) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> AccessCha
         match step.kind.as_str() {
             "policy" => {
                 result.unknown.insert(format!(
-                    "What tokens that were created with {} gain or lose; `conclave policy holders` counts them",
+                    "The effect on tokens that have {} directly; `conclave policy holders` counts them",
                     step.subject
                 ));
                 continue;
@@ -64,7 +64,7 @@ pub(crate) async fn access_changes(api: &Api, steps: &[ObjectStep]) -> AccessCha
         ));
     }
     if queries.len() + others.len() > 1 {
-        let gap = "What the steps give only in combination: each was evaluated against the present";
+        let gap = "The combined effect of the steps: each gain and loss shown is that of one step alone";
         result.unknown.insert(gap.to_owned());
     }
     if queries.len().max(others.len()) > EVALUATIONS_MAX {
