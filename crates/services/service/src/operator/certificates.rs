@@ -61,8 +61,8 @@ impl Operator {
         let certificates = self.revocations.certificates();
         let seen_certificate = certificates.find_shown(&fingerprint);
         let is_own = own == Some(&fingerprint);
-        let obstacle = in_use_reason(is_own, seen_certificate.as_ref())
-            .filter(|_| !although_in_use && !certificates.is_revoked(&fingerprint));
+        let in_use = in_use_reason(is_own, seen_certificate.as_ref());
+        let obstacle = in_use.filter(|_| !although_in_use && !certificates.is_revoked(&fingerprint));
         let name = name.or_else(|| seen_certificate.map(|certificate| certificate.name));
         let name_suffix = name
             .as_ref()
@@ -84,6 +84,11 @@ impl Operator {
             RevokeError::Refused(rejection) => OperationError::from(rejection).into(),
             RevokeError::TooMany | RevokeError::TooManyStrange => OperatorError::Conflict(error.to_string()),
         })?;
+        // The list follows the state after a short delay, which the caller's next request must not overtake. A
+        // certificate that is in use needs that delay, to carry this response or the commit.
+        if in_use.is_none() {
+            certificates.revoke([fingerprint.start()]);
+        }
         tracing::warn!(target: LOG_TARGET, %fingerprint, "revoked a certificate");
         Ok((name, !newly))
     }
