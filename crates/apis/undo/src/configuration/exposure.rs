@@ -256,12 +256,15 @@ mod tests {
         Rule::new(rule, "", 0)
     }
 
+    /// Even one that equals the wide rule, because a token's other policies may add to that.
     #[test]
-    fn a_missing_narrow_rule_matters_only_if_it_differs_from_the_wide_one() {
-        for (capability, is_exposed) in [("read", false), ("list", true)] {
+    fn a_narrow_rule_that_is_there_before_and_after_must_not_be_missing() {
+        for capability in ["read", "list"] {
             let rules = [rule("a/*", &["read"]), rule("a/b", &[capability])];
             let (wide, both) = (Rules::from([&rules[0]]), Rules::from_iter(&rules));
-            assert_eq!(may_expose(&wide, &both, &both), is_exposed, "{capability}");
+            assert!(may_expose(&wide, &both, &both), "{capability}");
+            assert!(!may_expose(&wide, &both, &wide), "{capability}");
+            assert!(!may_expose(&wide, &wide, &both), "{capability}");
         }
     }
 
