@@ -166,7 +166,8 @@ async fn access_that_is_not_evaluated_is_reported_as_unknown() {
     admin.expect(&undo_last(&admin), 0, &["Unknown: Whom the fields of role web"]);
     write_policy(&admin, "direct", "web");
     write_policy(&admin, "direct", "other");
-    admin.expect(&undo_last(&admin), 0, &["Unknown: What tokens"]);
+    let unknown = "Unknown: The effect on tokens that have policy direct directly";
+    admin.expect(&undo_last(&admin), 0, &[unknown]);
 }
 
 #[tokio::test]
