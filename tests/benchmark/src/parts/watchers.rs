@@ -124,6 +124,11 @@ async fn measure_requests(
     }
     let other_secrets = Secrets::new(Watcher::PREFIX, watchers.len(), VALUE_BYTES);
     let mut fleet = Fleet::open(watchers, &other_secrets).await?;
+    // A lead-in. The first entry after a stream's opening makes it check its caller once more.
+    for cluster in clusters {
+        let work = Scenario::at_leader(Workload::Get);
+        work.round(cluster, &secrets, load(options)).await?;
+    }
     let (mut table, streams) = (Table::new(&HEADINGS), whole(watchers.len() as f64));
     for (kind, subject, page_row) in [
         (Workload::Get, SummarySubject::WatchedGets, PageRow::WatchedGet),
