@@ -3,27 +3,14 @@
 //! A generated part lies between `<!-- begin generated: NAME -->` and `<!-- end generated -->`; the rest of a page is
 //! written by hand. With `CONCLAVE_UPDATE_DOCS=1` the tests rewrite the generated parts instead of comparing them.
 
+mod cli;
+
 use super::{files_below, read};
 use conclave_config::{AwsKmsSeal, CommandSeal, Config, TransitSeal};
-use conclave_testkit::{BINARY, repository};
-use std::{collections::BTreeMap, fs, process::Command};
+use conclave_testkit::repository;
+use std::{collections::BTreeMap, fs, path::Path};
 
 const UPDATE_VARIABLE: &str = "CONCLAVE_UPDATE_DOCS";
-
-#[test]
-fn cli_reference_is_current() {
-    let overview = help_of("conclave --all");
-    // Every help text ends with the same paragraph about exit codes.
-    let (_, footer) = overview.rsplit_once("\n\n").expect("the help has paragraphs");
-    let mut text = format!("```text\n{overview}```\n");
-    // The overview lists the commands in groups, and indents each name by two columns.
-    let lines = overview.lines().take_while(|line| *line != "Options:");
-    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    for command in names.filter(|name| !name.is_empty()) {
-        document_command(&format!("conclave {command}"), footer, &mut text);
-    }
-    check_page("cli.md", &[("commands".to_owned(), text)]);
-}
 
 #[test]
 fn configuration_reference_is_current() {
@@ -86,8 +73,7 @@ fn metrics_reference_is_current() {
 /// Compares or rewrites the named generated parts of a page.
 fn check_page(name: &str, parts: &[(String, String)]) {
     let path = repository().join("docs/reference").join(name);
-    let stored = read(&path);
-    let mut page = stored.clone();
+    let mut page = read(&path);
     for (part, text) in parts {
         let marker = format!("<!-- begin generated: {part} -->\n");
         let start = page
@@ -99,81 +85,21 @@ fn check_page(name: &str, parts: &[(String, String)]) {
             .expect("an end marker");
         page.replace_range(start..start + length, &format!("\n{text}\n"));
     }
+    check_file(&path, &page);
+}
+
+/// Compares or rewrites a whole page.
+fn check_file(path: &Path, page: &str) {
     if std::env::var_os(UPDATE_VARIABLE).is_some() {
-        fs::write(&path, page).expect("the page is writable");
+        fs::write(path, page).expect("the page is writable");
     } else {
+        let stored = fs::read_to_string(path).unwrap_or_default();
         let difference = stored.lines().zip(page.lines()).find(|(old, new)| old != new);
         assert!(
             stored == page,
-            "{name} is stale; run this test with {UPDATE_VARIABLE}=1. First difference: {difference:#?}"
+            "{} is stale; run this test with {UPDATE_VARIABLE}=1. First difference: {difference:#?}",
+            path.display()
         );
-    }
-}
-
-/// The output of `conclave help` for a command. The environment is cleared because the help shows the values of variables.
-fn help_of(command: &str) -> String {
-    let output = Command::new(*BINARY)
-        .arg("help")
-        .args(command.split(' ').skip(1))
-        .env_clear()
-        .stdin(std::process::Stdio::null())
-        .output()
-        .expect("the binary runs");
-    assert!(output.status.success(), "{command} --help: {output:?}");
-    String::from_utf8(output.stdout).expect("the help is UTF-8")
-}
-
-/// Appends a section for a command, and one for each of its subcommands.
-fn document_command(command: &str, footer: &str, page: &mut String) {
-    let output = help_of(command);
-    let help = CommandHelp::parse(output.strip_suffix(footer).unwrap_or(&output));
-    *page += &format!(
-        "\n### {command}\n\n```text\n{}\n```\n",
-        help.lines.join("\n").trim_end()
-    );
-    if help.has_connection_options {
-        *page += "\nTakes the [connection options](#environment-variables).\n";
-    }
-    for subcommand in help.subcommands {
-        document_command(&format!("{command} {subcommand}"), footer, page);
-    }
-}
-
-/// A help text without the parts that all commands share.
-#[derive(Default)]
-struct CommandHelp<'a> {
-    lines: Vec<&'a str>,
-    subcommands: Vec<&'a str>,
-    has_connection_options: bool,
-}
-
-impl<'a> CommandHelp<'a> {
-    fn parse(output: &'a str) -> Self {
-        let mut help = Self::default();
-        // A heading is written with its first entry, so that a section of shared options disappears.
-        let (mut section, mut unwritten_heading, mut entry) = ("", None, "");
-        for line in output.lines().map(str::trim_end) {
-            let indent = line.len() - line.trim_start().len();
-            if line.ends_with(':') && !line.contains(' ') {
-                (section, unwritten_heading) = (line, Some(line));
-                help.has_connection_options |= line == "Connection:";
-            } else if section.is_empty() {
-                help.lines.push(line);
-            } else if let Some(first_word) = line.split_whitespace().next() {
-                // clap indents an entry by two or six columns, and its description by more.
-                if indent <= 6 {
-                    entry = first_word;
-                }
-                if section == "Commands:" && indent == 2 && entry != "help" {
-                    help.subcommands.push(entry);
-                }
-                if !matches!(section, "Commands:" | "Connection:") && !matches!(entry, "--json" | "-h,") {
-                    help.lines.extend(unwritten_heading.take());
-                    help.lines.push(line);
-                }
-            }
-        }
-        help
     }
 }
 
