@@ -226,7 +226,7 @@ impl Poller {
         let is_from_fallback = self.status.borrow().is_from_fallback;
         let select = |secret: &Arc<NamedValue>| match is_from_fallback {
             true => SecretSelector::new(&secret.name, None),
-            false => SecretSelector::if_changed(&secret.name, secret.version),
+            false => SecretSelector::unless_current(secret),
         };
         self.values.borrow().values().map(select).collect()
     }
@@ -315,6 +315,7 @@ fn merge(values: &mut Values, response: SecretValues) -> bool {
         {
             let mut copy = NamedValue::new(name, secret.version, Plaintext::new(secret.bytes().to_vec()));
             copy.limits = Some(limits);
+            copy.mount_id.clone_from(&secret.mount_id);
             *secret = Arc::new(copy);
         }
     }

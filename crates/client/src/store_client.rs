@@ -224,15 +224,33 @@ impl StoreClient {
     /// nodes older than 0.3.
     ///
     /// Each value is read and audited separately, so the result is not a snapshot. A secret that was selected by
-    /// [`SecretSelector::if_changed`] and has not changed is omitted, and not audited. Many or large
-    /// values take several requests.
+    /// [`SecretSelector::unless_current`] or [`SecretSelector::if_changed`] and has not changed is omitted, and not audited.
+    /// Many or large values take several requests.
     pub async fn get_many(&self, secrets: &[SecretSelector]) -> Result<Vec<NamedValue>, ClientError> {
         Ok(self.read_many(secrets).await?.secrets)
     }
 
     /// Like [`Self::get_many`], with the limits of the unchanged secrets.
     pub(super) async fn read_many(&self, secrets: &[SecretSelector]) -> Result<SecretValues, ClientError> {
-        let mut values = SecretValues::default();
+        let (mut values, outdated) = self.read_batches(secrets).await?;
+        if !outdated.is_empty() {
+            let (replacements, _) = self.read_batches(&outdated).await?;
+            for value in replacements.secrets {
+                values.unchanged.remove(&value.name);
+                values.secrets.push(value);
+            }
+            let position = |name: &str| secrets.iter().position(|selector| selector.name == name);
+            values.secrets.sort_by_cached_key(|value| position(&value.name));
+        }
+        Ok(values)
+    }
+
+    /// Also returns unconditional selectors for the secrets that only seem unchanged, because another mount has taken the path.
+    async fn read_batches(
+        &self,
+        secrets: &[SecretSelector],
+    ) -> Result<(SecretValues, Vec<SecretSelector>), ClientError> {
+        let (mut values, mut outdated) = (SecretValues::default(), Vec::new());
         let (mut rest, mut batch_size) = (secrets, GetSecrets::SECRETS_MAX);
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(batch_size.min(rest.len()));
@@ -247,14 +265,26 @@ impl StoreClient {
                     continue;
                 }
                 response => {
-                    let response = response?;
+                    let mut response = response?;
+                    for value in &mut response.secrets {
+                        value.mount_id.clone_from(&response.mount_id);
+                    }
+                    for selector in batch {
+                        if let Some(mount_id) = &selector.mount_id
+                            && !response.mount_id.is_empty()
+                            && *mount_id != response.mount_id
+                            && !response.secrets.iter().any(|value| value.name == selector.name)
+                        {
+                            outdated.push(SecretSelector::new(&selector.name, None));
+                        }
+                    }
                     values.unchanged.extend(response.unchanged);
                     response.secrets
                 }
             });
             rest = later;
         }
-        Ok(values)
+        Ok((values, outdated))
     }
 
     /// Returns the active value of every secret that [`Self::list`] shows for `prefix`, or fails. It omits secrets without an

@@ -75,6 +75,30 @@ async fn a_cache_follows_rotations_and_keeps_its_values_after_a_failure() {
 }
 
 #[tokio::test]
+async fn a_cache_notices_a_new_mount_with_the_same_version_numbers() {
+    let (cluster, _) = start().await;
+    let store = cluster.client().store(&Location::new(None, Some("team")));
+    let create_mount = ["api", "write", "sys/mounts/team", "type=kv-v2"];
+    cluster.succeed(&create_mount);
+    put(&store, "old").await;
+    let options = with_fallback(&cluster, TIMEOUT);
+    let cache = SecretCache::start(&store, options).await.expect("a cache");
+    let path = cluster.path().join("secrets.age");
+    let file = fs::read(&path).expect("the file");
+
+    cluster.succeed(&["api", "delete", "sys/mounts/team", "--yes"]);
+    cluster.succeed(&create_mount);
+    put(&store, "new").await;
+    cache.refresh().await.expect("a poll");
+    assert_eq!(value(&cache), "new");
+    assert_ne!(fs::read(&path).expect("the file"), file);
+
+    let reads = read_count(&cluster).await;
+    cache.refresh().await.expect("a poll");
+    assert_eq!(read_count(&cluster).await, reads);
+}
+
+#[tokio::test]
 async fn a_cache_starts_offline_until_a_denial() {
     let (mut cluster, store) = start().await;
     let (online, offline) = (

@@ -248,6 +248,9 @@ pub struct SecretSelector {
     /// Omits the value while this version is active and readable. It cannot be combined with `version`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unless_version: Option<u32>,
+    /// The mount that `unless_version` was read from. The client compares it with the response's, and does not send it.
+    #[serde(skip)]
+    pub mount_id: Option<String>,
 }
 
 impl SecretSelector {
@@ -257,14 +260,24 @@ impl SecretSelector {
             name: name.to_owned(),
             version,
             unless_version: None,
+            mount_id: None,
         }
     }
 
-    /// The active version, unless it is still `version`.
+    /// The active version, unless it is still `version`. Another mount at the same path has its own numbers, so prefer
+    /// [`Self::unless_current`].
     pub fn if_changed(name: &str, version: u32) -> Self {
         Self {
             unless_version: Some(version),
             ..Self::new(name, None)
+        }
+    }
+
+    /// The active version, unless it is still this one, in the same mount.
+    pub fn unless_current(value: &NamedValue) -> Self {
+        Self {
+            mount_id: Some(value.mount_id.clone()),
+            ..Self::if_changed(&value.name, value.version)
         }
     }
 }
@@ -278,6 +291,10 @@ pub struct SecretValues {
     /// The current limits of the secrets that are unchanged, by name. A node of release 0.4 or older reports none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unchanged: BTreeMap<String, VersionLimits>,
+    /// An opaque ID of the mount, within which a name and a version identify a value. Empty if the location cannot come to mean
+    /// another mount, and from a node of release 0.4 or older.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mount_id: String,
 }
 
 /// A value that was read. It is wiped from memory when dropped.
@@ -290,6 +307,9 @@ pub struct NamedValue {
     /// `None` from a node of release 0.4 or older, which does not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<VersionLimits>,
+    /// The [`SecretValues::mount_id`] of its response, which the client copies here.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mount_id: String,
 }
 
 /// How long and how often a version can be read.
@@ -312,6 +332,7 @@ impl NamedValue {
             version,
             value: Base64Value(value),
             limits: None,
+            mount_id: String::new(),
         }
     }
 

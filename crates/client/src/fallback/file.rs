@@ -36,7 +36,16 @@ pub struct FallbackFile {
     key: DataKey,
     scope: Scope,
     /// The versions that were last written with their limits, and when.
-    last_write: Option<Snapshot<(String, u32, Option<VersionLimits>)>>,
+    last_write: Option<Snapshot<WrittenVersion>>,
+}
+
+/// What identifies a value and its limits.
+#[derive(PartialEq)]
+struct WrittenVersion {
+    mount_id: String,
+    name: String,
+    version: u32,
+    limits: Option<VersionLimits>,
 }
 
 /// The result of one complete read.
@@ -127,7 +136,12 @@ impl FallbackFile {
         let versions = Snapshot {
             confirmed_ms: snapshot.confirmed_ms,
             secrets: versions
-                .map(|secret| (secret.name.clone(), secret.version, secret.limits))
+                .map(|secret| WrittenVersion {
+                    mount_id: secret.mount_id.clone(),
+                    name: secret.name.clone(),
+                    version: secret.version,
+                    limits: secret.limits,
+                })
                 .collect(),
             omissions: snapshot.omissions.clone(),
             mounts: snapshot.mounts.clone(),
@@ -172,6 +186,31 @@ impl FallbackFile {
         };
         Err(format!(
             "the fallback file {path} was not written, because {reason}; {consequence}"
+        ))
+    }
+
+    /// Takes the place of [`Self::save`] for values that the application cannot use. The previous file stays without a new
+    /// confirmation, unless one of its secrets is gone or has new limits. Returns a warning, if there was such a file.
+    pub fn keep_previous(&mut self, secrets: &[&NamedValue]) -> Option<String> {
+        let Content { scope, snapshot, .. } = self.read().ok()?;
+        if scope.difference(&self.scope).is_some() {
+            return None;
+        }
+        let is_valid = |stored: &NamedValue| {
+            secrets.iter().any(|fresh| {
+                (&fresh.name, &fresh.mount_id) == (&stored.name, &stored.mount_id)
+                    && (fresh.version != stored.version || fresh.limits == stored.limits)
+            })
+        };
+        if let Some(NamedValue { name, .. }) = snapshot.secrets.iter().find(|stored| !is_valid(stored)) {
+            let clause = self.delete()?;
+            return Some(format!(
+                "the current values cannot be used, and the stored {name:?} is gone or has new limits; {clause}"
+            ));
+        }
+        let path = self.settings.path.display();
+        Some(format!(
+            "the current values cannot be used, so the fallback file {path} keeps the previous ones until it is too old"
         ))
     }
 
@@ -285,7 +324,10 @@ impl FallbackFile {
         }
         let file = self.key.encrypt_bytes(&json);
         let file = file.map_err(|error| format!("encryption failed: {error}"))?;
-        durable::replace(&self.settings.path, &file, 0o600).map_err(|error| format!("of an error: {error}"))
+        durable::replace(&self.settings.path, &file, 0o600).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => "its directory does not exist".to_owned(),
+            _ => format!("of an error: {error}"),
+        })
     }
 
     /// Returns whether there was a file. In a directory that cannot be changed, it is emptied instead.

@@ -28,8 +28,8 @@ pub(crate) struct FallbackArgs {
     /// Create the key file if it does not exist
     #[arg(long, requires = "fallback")]
     fallback_create_key: bool,
-    /// Use the file for this long after the cluster last confirmed its values, such as 24h. A revocation can take as long to
-    /// reach a disconnected host
+    /// Use the file for this long after the cluster last confirmed its values, such as 24h. Without --watch, only a start
+    /// confirms them. A revocation can take as long to reach a disconnected host
     #[arg(long = "fallback-max-age", value_name = "DURATION", requires = "fallback", value_parser = units::seconds(1..=MAX_AGE_MAX_S))]
     fallback_max_age_s: Option<u64>,
     /// Use the file when no node has been ready for this long. Default: 2s
@@ -92,10 +92,15 @@ impl FallbackArgs {
 }
 
 impl RunFallback {
-    pub(crate) fn report_use(&self, snapshot: &Snapshot, reason: &str) {
-        let age_s = snapshot.age().as_secs();
+    /// Says why the values come from the file, and whether the program can start with them.
+    pub(crate) fn report_use(&self, reason: &str, age: Duration, is_usable: bool) {
+        let age_s = age.as_secs();
+        let outcome = match is_usable {
+            true => "so the program starts",
+            false => "and the program cannot start",
+        };
         self.format.warn(&format!(
-            "{reason}, so the program starts from the fallback file {}, which is {}h{}m{}s old",
+            "{reason}, {outcome} from the fallback file {}, which is {}h{}m{}s old",
             self.path.display(),
             age_s / 3_600,
             age_s / 60 % 60,
@@ -113,6 +118,16 @@ impl RunFallback {
             let path = self.path.display();
             self.format
                 .warn(&format!("the fallback file {path} was written again"));
+        }
+        self.warn(warning);
+    }
+
+    /// Does [`FallbackFile::keep_previous`].
+    pub(crate) fn keep_previous(&mut self, secrets: &[&NamedValue]) {
+        let had_file = self.exists();
+        let warning = self.file.keep_previous(secrets);
+        if had_file && !self.exists() {
+            (self.has_file, self.is_revoked) = (false, true);
         }
         self.warn(warning);
     }

@@ -18,7 +18,10 @@ use conclave_client::{
 };
 use conclave_env::names::Variable;
 use futures::FutureExt;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// The selected secrets as they were last read. Without a fallback, they are kept only in memory.
 pub(super) struct Fetcher<'a> {
@@ -27,8 +30,8 @@ pub(super) struct Fetcher<'a> {
     resolver: Resolver,
     selection: Selection,
     fallback: Option<RunFallback>,
-    /// Whether the secrets are from the fallback file, and no read has succeeded since.
-    is_offline: bool,
+    /// Why the secrets are from the fallback file, and its age at the start. `None` once a read has succeeded.
+    offline_start: Option<(&'static str, Duration)>,
     secrets: BTreeMap<String, NamedValue>,
     /// What the last listing of the prefixes left out.
     omissions: BTreeSet<Omission>,
@@ -44,7 +47,7 @@ impl<'a> Fetcher<'a> {
             location,
             selection,
             fallback: None,
-            is_offline: false,
+            offline_start: None,
             secrets: BTreeMap::new(),
             omissions: BTreeSet::new(),
             reported_omissions: BTreeSet::new(),
@@ -61,7 +64,7 @@ impl<'a> Fetcher<'a> {
     }
 
     pub(super) fn is_offline(&self) -> bool {
-        self.is_offline
+        self.offline_start.is_some()
     }
 
     /// Logs in, if there is a login and it has not succeeded yet.
@@ -101,8 +104,8 @@ impl<'a> Fetcher<'a> {
         match start.await {
             Ok(Start::Fresh(_)) => {}
             Ok(Start::Stored(snapshot, reason)) => {
-                fallback.report_use(&snapshot, reason);
-                (self.is_offline, self.omissions) = (true, snapshot.omissions);
+                self.offline_start = Some((reason, snapshot.age()));
+                self.omissions = snapshot.omissions;
                 self.selection.stores.qualified = snapshot.mounts;
                 self.remember(snapshot.secrets);
             }
@@ -118,9 +121,6 @@ impl<'a> Fetcher<'a> {
             }
         }
         self.fallback = Some(fallback);
-        if !self.is_offline {
-            self.save_fallback();
-        }
         Ok(())
     }
 
@@ -141,16 +141,15 @@ impl<'a> Fetcher<'a> {
     /// Lists the prefixes, and reads every secret that is new or has changed. Returns whether any was added, changed or
     /// removed.
     pub(super) async fn fetch(&mut self) -> Result<bool, CliError> {
-        let result = match self.is_offline {
+        let result = match self.is_offline() {
             true => self.connect().await,
             false => self.read_changes().await.map_err(CliError::from),
         };
         match result.as_ref().map_err(CliError::client_error) {
-            Ok(_) => self.save_fallback(),
+            Ok(_) => self.offline_start = None,
             Err(Some(error)) => self.handle_error(error).await,
             Err(None) => {}
         }
-        self.is_offline &= result.is_err();
         result
     }
 
@@ -167,13 +166,23 @@ impl<'a> Fetcher<'a> {
         self.selection.stores.resolve(&self.resolver, &names).await
     }
 
-    fn save_fallback(&mut self) {
-        if let Some(fallback) = &mut self.fallback {
+    /// Call it once the program's values have been checked. Only usable ones are saved, because nobody can correct a secret
+    /// during an outage. After a start from the file, this reports that instead.
+    pub(super) fn update_fallback(&mut self, is_usable: bool) {
+        let Some(fallback) = &mut self.fallback else {
+            return;
+        };
+        let secrets: Vec<&NamedValue> = self.secrets.values().collect();
+        if let Some((reason, age)) = self.offline_start {
+            fallback.report_use(reason, age, is_usable);
+        } else if !is_usable {
+            fallback.keep_previous(&secrets);
+        } else {
             // A token outlives its role, so only a login shows whether another start's denial applies here too.
             if fallback.was_deleted_elsewhere() && self.session.repeat_login() {
                 fallback.await_login();
             }
-            let mut snapshot = Snapshot::new(self.secrets.values().collect());
+            let mut snapshot = Snapshot::new(secrets);
             snapshot.omissions.clone_from(&self.omissions);
             snapshot.mounts.clone_from(&self.selection.stores.qualified);
             fallback.save(&snapshot);
@@ -249,7 +258,7 @@ impl<'a> Fetcher<'a> {
     /// Reads the known secrets that have changed, and returns whether there were any. If not, nothing is audited.
     pub(super) async fn poll(&mut self) -> Result<bool, ClientError> {
         // The file's values may differ in any way, which only a fetch finds out.
-        if self.is_offline {
+        if self.is_offline() {
             return Ok(true);
         }
         let (stores, selectors) = (&self.selection.stores, self.selectors(self.secrets.keys()));
@@ -259,6 +268,8 @@ impl<'a> Fetcher<'a> {
             .await
         {
             Ok(read) => read,
+            // A secret below a prefix may be deleted, so the fetch that follows decides about the file.
+            Err(error @ ClientError::NotFound(_)) => return Err(error),
             Err(error) => {
                 self.handle_error(&error).await;
                 return Err(error);
@@ -267,7 +278,6 @@ impl<'a> Fetcher<'a> {
         let has_changed = !read.values.is_empty();
         self.remember(read.values);
         self.update_limits(read.unchanged);
-        self.save_fallback();
         Ok(has_changed)
     }
 
@@ -344,7 +354,7 @@ impl<'a> Fetcher<'a> {
 
     fn selectors<'n>(&self, names: impl Iterator<Item = &'n String>) -> Vec<SecretSelector> {
         let select = |name: &String| match self.secrets.get(name) {
-            Some(cached_secret) => SecretSelector::if_changed(name, cached_secret.version),
+            Some(cached_secret) => SecretSelector::unless_current(cached_secret),
             None => SecretSelector::new(name, None),
         };
         names.map(select).collect()

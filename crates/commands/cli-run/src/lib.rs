@@ -74,8 +74,9 @@ use watcher::Watcher;
 /// Exits with 127 if the program does not exist, and with 126 if it cannot be executed. The program does not inherit
 /// Conclave's credentials, and without --fallback no secret is written to disk.
 ///
-/// If no option selects secrets, the nearest .conclave.toml does, once you have approved it. Only --env, --file and
-/// --credentials override an inherited variable. A variable of a loader, interpreter, proxy or CA needs one of them, or --allow.
+/// If no option selects secrets, the nearest .conclave.toml does, once you have approved it. Only --env, --file, --template,
+/// --certificate and --credentials override an inherited variable. A variable of a loader, interpreter, proxy or CA needs one
+/// of them, or --allow.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("any_file").multiple(true)))]
 pub struct Run {
@@ -176,8 +177,15 @@ impl Run {
             }
             error => error,
         };
+        fetcher.update_fallback(values.is_ok());
         if let Ok(values) = &values {
             report_shadowed(&values.shadowed, format);
+            if self.signal.is_some() && values.files.is_empty() {
+                format.warn(
+                    "a signal cannot change a program's variables, so it will miss every rotation; pass the secrets with \
+                     --file or --template, or omit --signal to restart the program",
+                );
+            }
         }
         let result = match values {
             Ok(values) if self.watch => {

@@ -98,7 +98,12 @@ async fn run_program(
         if let Some(mask) = &mut mask {
             mask.add(&new_values);
         }
-        let names = new_values.names_that_differ_from(&values).join(", ");
+        let mut names = new_values.names_that_differ_from(&values);
+        // With a signal, a template's variable reaches the program only in the file.
+        if matches!(action, ChangeAction::Signal(_)) && new_values.files != values.files {
+            names.retain(|name| new_values.files.contains_key(name) || !new_values.templated.contains(name));
+        }
+        let names = names.join(", ");
         match action {
             // The program is shutting down, and must not come back.
             _ if child.is_terminating => {}

@@ -80,6 +80,7 @@ impl<'a, 'session> Watcher<'a, 'session> {
             }
             match self.check().await {
                 Ok(values) => {
+                    self.fetcher.update_fallback(true);
                     backoff.reset();
                     self.has_failed = false;
                     omissions::report(&self.fetcher.new_omissions(), Format::Text);
@@ -200,12 +201,20 @@ impl<'a, 'session> Watcher<'a, 'session> {
         if !has_changed && !has_failed {
             return Ok(None);
         }
+        let values = self.program_values();
+        if values.is_err() {
+            self.fetcher.update_fallback(false);
+        }
+        values.map(Some)
+    }
+
+    fn program_values(&self) -> Result<Values, CliError> {
         let values = self.fetcher.values(self.program)?;
         let values = match &self.credentials {
             Some(credentials) => values.with_credentials(credentials.variables()?),
             None => values,
         };
-        self.generated_files.add_to(values).map(Some)
+        self.generated_files.add_to(values)
     }
 
     fn report(&mut self, error: &CliError) {

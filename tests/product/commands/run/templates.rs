@@ -240,4 +240,5 @@ async fn a_watch_replaces_all_files_together_or_none() {
         "{output}"
     );
     assert!(!output.contains("old variables"), "{output}");
+    assert!(output.contains("conclave: FIRST, SECOND changed;"), "{output}");
 }

@@ -62,6 +62,14 @@ async fn a_signal_announces_a_rewritten_file() {
 }
 
 #[tokio::test]
+async fn a_signal_without_a_file_causes_a_warning_at_the_start() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let options = format!("--prefix app/ {WATCH} --signal USR2");
+    let supervisor = Supervisor::start(&cluster, run_script(&cluster, &options, IDLE));
+    supervisor.wait_for("it will miss every rotation").await;
+}
+
+#[tokio::test]
 async fn signals_are_forwarded_and_the_exit_code_is_the_programs() {
     let cluster = cluster_with(&[("app/A", "one")]).await;
     let script = format!("trap 'echo got USR1' USR1; trap 'exit 9' TERM; echo started; {IDLE}");

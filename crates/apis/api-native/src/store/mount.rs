@@ -108,6 +108,14 @@ impl<'c> KvMount<'c> {
         Ok(mount)
     }
 
+    /// What tells this mount from others that were or will be at its path. Version numbers are unique per store (rule 10).
+    pub(super) fn id(&self) -> String {
+        match self.resolution {
+            Some(_) => format!("{}/{}", self.store.namespace.as_str(), self.store.store.as_str()),
+            None => String::new(),
+        }
+    }
+
     async fn unknown(&self, action: Action, secret: &str) -> NativeError {
         let (app, caller) = (&self.call.app, &self.call.caller);
         if caller.current_grants().allows_cluster(Right::Operate) {

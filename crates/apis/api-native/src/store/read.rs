@@ -181,6 +181,7 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
         None => NativeError::from(failure.error),
     })?;
     let mut response = SecretValues::default();
+    response.mount_id = mount.id();
     for ((selector, read), secret_value) in request.secrets.into_iter().zip(&reads).zip(values) {
         if let Some(secret_value) = secret_value {
             let limits = to_limits(secret_value.expires_ms, secret_value.reads_left);

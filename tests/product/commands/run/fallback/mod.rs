@@ -223,5 +223,28 @@ async fn stored_values_cannot_set_reserved_variables() {
     let allowed = format!("{PREFIX} --allow NODE_OPTIONS");
     assert_eq!(printed(&mut run(&cluster, &allowed, ONLINE)), "one");
     cluster.kill(0).await;
-    assert_fails(&mut run(&cluster, PREFIX, OFFLINE), 5, "--allow NODE_OPTIONS");
+    let errors = assert_fails(&mut run(&cluster, PREFIX, OFFLINE), 5, "--allow NODE_OPTIONS");
+    assert!(errors.contains("cannot start from the fallback file"), "{errors}");
+}
+
+#[tokio::test]
+async fn a_failed_start_keeps_the_previous_file_unless_one_of_its_secrets_is_gone() {
+    let cluster = cluster_with(&[("app/A", "one"), ("app/B", "two")]).await;
+    assert_eq!(printed(&mut run(&cluster, PREFIX, ONLINE)), "onetwo");
+    let file = fs::read(file_path(&cluster)).expect("the file");
+    rotate(&cluster, "app/NODE_OPTIONS", "x").await;
+    assert_fails(&mut run(&cluster, PREFIX, ONLINE), 5, "keeps the previous ones");
+    assert_eq!(fs::read(file_path(&cluster)).expect("the file"), file);
+
+    cluster.client().delete("app/B").await.expect("a deletion");
+    assert_fails(&mut run(&cluster, PREFIX, ONLINE), 5, "secrets.age was deleted");
+    assert!(!file_path(&cluster).exists());
+}
+
+#[tokio::test]
+async fn a_missing_directory_is_named() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let file = FILE.replace("secrets.age", "missing/secrets.age");
+    let mut command = run_script(&cluster, &format!("{PREFIX} {file} {ONLINE}"), "exit 7");
+    assert_fails(&mut command, 7, "because its directory does not exist");
 }

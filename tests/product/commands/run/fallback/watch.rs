@@ -5,6 +5,7 @@ use super::{
     rotate, run, run_script,
 };
 use crate::commands::run::supervisor::{IDLE, Supervisor, WATCH};
+use conclave_client::{PutOptions, store::Location};
 use conclave_testkit::{
     TIMEOUT, TestCluster, eventually,
     requests::audit,
@@ -167,4 +168,46 @@ async fn a_file_that_another_start_deleted_returns_only_after_a_login() {
     rotate(&cluster, "app/A", "two").await;
     supervisor.wait_for("started two.").await;
     assert!(!file_path(&cluster).exists(), "{}", supervisor.output());
+}
+
+#[tokio::test]
+async fn a_watch_and_its_file_follow_a_path_to_another_mount() {
+    let mut cluster = cluster_with(&[]).await;
+    for mount in ["blue", "green"] {
+        cluster.succeed(&["api", "write", &format!("sys/mounts/{mount}"), "type=kv-v2"]);
+        let store = cluster.client().store(&Location::new(None, Some(mount)));
+        let written = store
+            .put("app/A", mount.as_bytes(), PutOptions::activating())
+            .await;
+        assert_eq!(written.expect("a put").version, 1);
+    }
+    let selection = "--mount blue --prefix app/";
+    let options = format!("{selection} {WATCH} {FILE} {ONLINE}");
+    let script = format!(r#"echo "started $A."; {IDLE}"#);
+    let supervisor = Supervisor::start(&cluster, run_script(&cluster, &options, &script));
+    supervisor.wait_for("started blue.").await;
+    cluster.succeed(&["api", "write", "sys/remount", "from=blue", "to=old"]);
+    cluster.succeed(&["api", "write", "sys/remount", "from=green", "to=blue"]);
+    supervisor.wait_for("started green.").await;
+
+    cluster.kill(0).await;
+    let mut command = run(&cluster, selection, OFFLINE_FIRST);
+    assert_eq!(printed_offline(&mut command, "no node can be reached"), "green");
+}
+
+#[tokio::test]
+async fn neither_a_deletion_below_a_prefix_nor_a_rejected_value_costs_the_file() {
+    let mut cluster = cluster_with(&[("app/A", "one"), ("app/B", "two")]).await;
+    add_approle(&cluster).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    cluster.client().delete("app/B").await.expect("a deletion");
+    supervisor.wait_for("B changed; restarting").await;
+    rotate(&cluster, "app/A", "a NUL byte: \0").await;
+    supervisor.wait_for("keeps the previous ones").await;
+    let output = supervisor.output();
+    assert!(!output.contains("was deleted"), "{output}");
+
+    cluster.kill(0).await;
+    let mut command = run(&cluster, APPROLE, OFFLINE_FIRST);
+    assert_eq!(printed_offline(&mut command, "no node can be reached"), "one");
 }
