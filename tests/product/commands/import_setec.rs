@@ -92,6 +92,13 @@ async fn every_version_is_imported_with_its_number() {
         Ok(info("app/high", &[4_000_000_000, 4_000_000_001], 4_000_000_000))
     );
 
+    old.delete("app/empty").await.expect("a deletion");
+    let removed = setec.import(&cluster, &mover, &[]);
+    assert!(
+        stdout_text(&removed).contains("only this cluster has: 1, such as app/empty."),
+        "{removed:?}"
+    );
+
     let never_shown = String::from_utf8_lossy(&VALUE[1..28]).into_owned();
     for output in [&tried, &moved, &again, &more] {
         assert!(!format!("{}{}", stdout_text(output), stderr_text(output)).contains(&never_shown));

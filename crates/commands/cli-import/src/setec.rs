@@ -10,7 +10,11 @@ use clap::Args;
 use conclave_client::{Client, ClientError, SecretInfo};
 use conclave_vault_client::Phrase;
 use futures::stream::{self, StreamExt};
-use std::{collections::BTreeMap, path::PathBuf, sync::atomic::AtomicBool};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::atomic::AtomicBool,
+};
 
 /// Import all secrets that you can read from a setec server
 ///
@@ -36,6 +40,8 @@ pub(super) struct Setec {
 
 /// The number of secrets that are copied concurrently.
 const CONCURRENCY: usize = 8;
+/// The most secrets that the report names as missing at the source.
+const LOCAL_NAMES_MAX: usize = 20;
 
 impl Setec {
     pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
@@ -78,6 +84,18 @@ impl Setec {
         let remaining = source_secrets.len() - report.recorded_count();
         if remaining > 0 {
             report.mark_interrupted(remaining);
+        }
+        let mut local_names = BTreeSet::from_iter(destination_secrets.keys().copied());
+        for secret in &source_secrets {
+            local_names.remove(secret.name.as_str());
+        }
+        if !local_names.is_empty() {
+            let first_names = Vec::from_iter(local_names.iter().copied().take(LOCAL_NAMES_MAX));
+            report.note(format!(
+                "Secrets that only this cluster has: {}, such as {}. Delete those that were removed at the source, because they stay readable.",
+                local_names.len(),
+                first_names.join(", ").escape_debug()
+            ));
         }
         report.finish(run_result)
     }

@@ -45,7 +45,7 @@ pub struct Export {
 enum ExportFormat {
     /// For python-dotenv, Node's dotenv and `source` in bash
     Dotenv,
-    /// For `docker run --env-file`
+    /// For `docker run --env-file`. Values are not quoted, so do not source it in a shell
     Docker,
     /// `export` commands for POSIX shells
     Shell,

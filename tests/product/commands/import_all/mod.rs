@@ -60,6 +60,8 @@ async fn nested_namespaces_move_with_their_mounts_roles_and_identities() {
             .expect(status);
     }
     import.report(&[], 0).await.assert_nothing_copied();
+    let table = import.text(&["--credentials", &credentials], 0).await;
+    assert!(table.contains("the file's password was not used"), "{table}");
 
     // The source's mount is enabled again, with another accessor and without its secrets.
     for (server, method, path, body) in [
@@ -172,6 +174,7 @@ async fn a_revoked_token_can_be_kept_while_the_credentials_file_lists_it() {
     assert_eq!(report.status(row), "still_active");
     let advice = report.entry("objects", row).to_string();
     assert!(advice.contains(&format!("--keep {path}")), "{advice}");
+    assert!(advice.contains("auth/token/revoke-accessor"), "{advice}");
     let report = import
         .report(&[&with_file[..], &["--keep", &path]].concat(), 0)
         .await;

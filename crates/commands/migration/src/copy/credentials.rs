@@ -17,7 +17,7 @@ use crate::{
 };
 use conclave_client::ClientError;
 use conclave_proto::kinds::AuthKind;
-use conclave_types::credential;
+use conclave_types::{credential, shell::shell_word};
 use conclave_vault_client::Reason;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,9 @@ struct Token {
 
 /// A status, and its reason.
 type Verdict = (Status, String);
+
+const CHANGED_PASSWORDS_NOTE: &str = "The source does not show whether a user's password has changed. The old one stays valid in \
+    Conclave until you supply the new one with --credentials, and name the user with --overwrite.";
 
 impl NamespaceCopy<'_> {
     pub(super) async fn copy_credentials(
@@ -181,6 +184,9 @@ impl NamespaceCopy<'_> {
                 .get(&self.destination)
                 .is_some_and(|user| user.get("password_set") == Some(&Value::Bool(false))),
         };
+        if !is_missing {
+            self.report.note(CHANGED_PASSWORDS_NOTE);
+        }
         let Some(password) = password else {
             return Ok(is_missing);
         };
@@ -188,7 +194,11 @@ impl NamespaceCopy<'_> {
             let path = format!("{}/password", user.url_path()?);
             self.store(&path, body("password", password, json!({}))).await?.0
         } else {
-            (Status::Unchanged, String::new())
+            let detail = format!(
+                "the file's password was not used, because the user has one in Conclave, which may differ; replace it with --overwrite {}",
+                shell_word(&self.key(user))
+            );
+            (Status::Unchanged, detail)
         };
         let label = format!("{}/password", self.key(user));
         self.report.record(Kind::Credential, label, status, detail);
@@ -240,7 +250,7 @@ impl NamespaceCopy<'_> {
         let source_entry = match self.source_server.query::<SecretId>(&lookup, &request).await {
             Ok(Some(source_entry)) => source_entry,
             Ok(None) | Err(ClientError::Invalid(_)) => {
-                return Ok(self.invalid_at_source(local_accessor.as_deref()));
+                return Ok(self.invalid_at_source(Some(role), local_accessor.as_deref()));
             }
             Err(ClientError::Denied(_)) => {
                 return Ok((
@@ -257,7 +267,7 @@ impl NamespaceCopy<'_> {
             .filter(|_| source_entry.secret_id_ttl > 0)
             .map(|expiry| expiry.as_second() - Timestamp::now().as_second());
         if ttl_s.is_some_and(|ttl_s| ttl_s <= 0) {
-            return Ok(self.invalid_at_source(local_accessor.as_deref()));
+            return Ok(self.invalid_at_source(Some(role), local_accessor.as_deref()));
         }
         let creation_ttl_s = ttl_s.map(|_| source_entry.secret_id_ttl);
         let limits = json!({
@@ -304,7 +314,7 @@ impl NamespaceCopy<'_> {
                 ));
             }
             Ok(None) | Err(ClientError::Invalid(_)) => {
-                return Ok(self.invalid_at_source(local_accessor.as_deref()));
+                return Ok(self.invalid_at_source(None, local_accessor.as_deref()));
             }
             Err(error) => return Err(error),
         };

@@ -13,10 +13,11 @@ use crate::{
 };
 use conclave_client::ClientError;
 use futures::{StreamExt, TryStreamExt, future};
+use jiff::Timestamp;
 use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
-use std::pin::pin;
+use std::{collections::BTreeSet, pin::pin};
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -59,6 +60,12 @@ impl NamespaceCopy<'_> {
                 && is_complete
                 && options.choices.of(&format!("{prefix}{name}")) != Some(Choice::Keep)
         };
+        let ledger_prefix = format!("#{prefix}");
+        let overwritten_names: BTreeSet<String> = self
+            .ledger
+            .below(&ledger_prefix)
+            .map(|(name, _)| name.to_owned())
+            .collect();
         let pruner = self.pruner(mount, source_listing.map(|(source, _)| source));
         let sweep =
             async |item: Result<WalkItem, ClientError>| -> Result<Option<(String, Verdict)>, ClientError> {
@@ -67,7 +74,9 @@ impl NamespaceCopy<'_> {
                     _ => return Ok(None),
                 };
                 let verdict = pruner.ask(&name, true).await?;
-                if matches!(verdict, Verdict::Deleted | Verdict::NotImported) {
+                if verdict == Verdict::Deleted
+                    || (verdict == Verdict::NotImported && !overwritten_names.contains(&name))
+                {
                     return Ok(None);
                 }
                 // A policy can filter a listing, and a secret can be created during one.
@@ -91,10 +100,21 @@ impl NamespaceCopy<'_> {
         );
         while let Some(sweep_result) = swept.next().await {
             progress.tick();
-            let Some((name, verdict)) = sweep_result? else {
+            let Some((name, mut verdict)) = sweep_result? else {
                 continue;
             };
+            if verdict != Verdict::Prunable && overwritten_names.contains(&name) {
+                let is_dry_run = !prunes(&name) || options.is_dry_run;
+                verdict = self
+                    .prune_overwritten(&destination, mount, &name, is_dry_run)
+                    .await?;
+            }
             let (status, detail) = match verdict {
+                Verdict::Deleted => continue,
+                Verdict::NotImported => (
+                    Status::DeletedAtSource,
+                    "it is still readable in Conclave; an overwritten KV v1 secret is not pruned, so delete it yourself",
+                ),
                 Verdict::Changed => (
                     Status::DeletedAtSource,
                     "it was changed or restored in Conclave, so it is not pruned",
@@ -116,6 +136,45 @@ impl NamespaceCopy<'_> {
             self.report_secret(mount, &name, status, detail.to_owned());
         }
         progress.check()
+    }
+
+    /// Like [`Pruner::ask`], for a secret that an import has overwritten.
+    async fn prune_overwritten(
+        &mut self,
+        destination: &Source,
+        mount: &str,
+        name: &str,
+        is_dry_run: bool,
+    ) -> Result<Verdict, ClientError> {
+        if !destination.has_versions {
+            return Ok(Verdict::NotImported);
+        }
+        let (label, path) = (
+            self.secret_path(mount, name),
+            encode_path(name).unwrap_or_default(),
+        );
+        let local = destination.state(&path).await?.unwrap_or_default();
+        let versions = local.versions.readable(Timestamp::now());
+        if versions.is_empty() {
+            return Ok(Verdict::Deleted);
+        }
+        if !self.is_as_overwritten(&label, &local) {
+            return Ok(Verdict::Changed);
+        }
+        if !is_dry_run {
+            let (route, body) = (
+                format!("{}/delete/{path}", destination.path),
+                json!({ "versions": versions }),
+            );
+            match destination.server.write(&route, &body).await {
+                Err(ClientError::Invalid(_)) => return Ok(Verdict::Changed),
+                result => drop(result?),
+            }
+            // A secret that is restored later then differs from the record, and is not pruned again.
+            let local = destination.state(&path).await?.unwrap_or_default();
+            self.record_overwritten(destination, &label, &local).await?;
+        }
+        Ok(Verdict::Prunable)
     }
 
     /// Whether a mount holds no secret that was written or changed in Conclave.

@@ -354,9 +354,10 @@ impl<'a> NamespaceCopy<'a> {
         for holder in others {
             let is_as_imported = self.is_as_imported(&holder);
             if !is_as_imported {
-                change
-                    .notes
-                    .push(format!("it takes a name or an alias from {}", holder.path()));
+                change.notes.push(format!(
+                    "{} had its name or one of its aliases in Conclave, and loses it",
+                    holder.path()
+                ));
             }
             holders.previous_holders.entry(holder).or_insert(is_as_imported);
         }

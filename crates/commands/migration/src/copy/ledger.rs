@@ -31,7 +31,8 @@ pub(super) struct Record {
     pub(super) object: Option<Object>,
     /// Whether an import created it, as opposed to finding it.
     pub(super) is_created: bool,
-    /// The digest of its fields in Conclave when they last matched the source.
+    /// The digest of its fields in Conclave when they last matched the source. For a secret that was overwritten: of its
+    /// metadata and version states.
     pub(super) digest: Option<String>,
     /// For an entity: the digest of what its logins had reported at that time.
     pub(super) logins_digest: Option<String>,
@@ -43,7 +44,7 @@ pub(super) struct Record {
     /// Conclave's mount.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) former_source_accessors: Vec<String>,
-    /// For a secret that was overwritten: the version that the import wrote.
+    /// For a KV v2 secret that was overwritten: the current version that the import left.
     pub(super) version: Option<u32>,
     /// For a token or a secret ID: its accessor in Conclave. Older imports ignore it and do not record it. The cluster does
     /// not interpret records, so it needs no state machine version.

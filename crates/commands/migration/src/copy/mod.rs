@@ -22,7 +22,7 @@
 //! | `audit_devices` | compares audit devices, and enables none |
 //! | `credentials` | passwords, secret IDs and tokens |
 //! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
-//! | `secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
+//! | `secrets`, `overwritten_secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
 //! | `engines` | what the engines other than KV share |
 //! | `transit` | the keys of transit mounts |
 //! | `ssh` | the CA keys and roles of SSH mounts |
@@ -61,6 +61,7 @@ mod namespace;
 mod oidc;
 pub mod one_mount;
 mod options;
+mod overwritten_secrets;
 mod pki;
 mod policies;
 mod prune;
@@ -191,7 +192,7 @@ impl Run<'_> {
         }
         self.options.terraform_state.report(report);
         for path in self.options.credentials.unused() {
-            let reason = "the credentials file has this entry, but the source shows nothing at this path that takes it";
+            let reason = "the source shows nothing at this path that takes this credential; correct the path, or remove the entry from the credentials file";
             report.record(Kind::Credential, path, Status::Rejected, reason);
         }
         for option in self.options.choices.unused() {

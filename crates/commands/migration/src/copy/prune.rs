@@ -277,6 +277,10 @@ impl NamespaceCopy<'_> {
         // If it is restored, it counts as changed in Conclave.
         self.update_record(object, |record| record.digest = None);
         self.report.record(kind, label, Status::Pruned, detail);
+        if matches!(object, Object::Role { .. }) {
+            self.report
+                .note("Pruning a role or user does not revoke the tokens that Conclave issued for it.");
+        }
         Ok(())
     }
 

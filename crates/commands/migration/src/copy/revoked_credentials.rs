@@ -55,12 +55,17 @@ impl NamespaceCopy<'_> {
     }
 
     /// The result for a credential of the credentials file that the source does not accept. `local_accessor` is its accessor
-    /// if it is valid in Conclave.
-    pub(super) fn invalid_at_source(&mut self, local_accessor: Option<&str>) -> (Status, String) {
-        const ENDED: &str = "it is no longer valid at the source; revoke it in Conclave too";
-        if local_accessor.is_none() {
+    /// if it is valid in Conclave. `role` is that of a secret ID.
+    pub(super) fn invalid_at_source(
+        &mut self,
+        role: Option<&Object>,
+        local_accessor: Option<&str>,
+    ) -> (Status, String) {
+        const ENDED: &str = "it is no longer valid at the source";
+        let Some(accessor) = local_accessor else {
             return (Status::Rejected, INVALID_IN_FILE.to_owned());
-        }
+        };
+        let command = revoke_command(&self.source.path, role, accessor);
         // `--keep` names it as the ledger does, because its position in the file can change.
         let imported_credential = self
             .ledger
@@ -68,12 +73,18 @@ impl NamespaceCopy<'_> {
             .find(|(_, record)| record.local_accessor.as_deref() == local_accessor)
             .map(|(label, record)| (label.to_owned(), record.clone()));
         let Some((label, record)) = imported_credential else {
-            return (Status::StillActive, ENDED.to_owned());
+            return (
+                Status::StillActive,
+                format!("{ENDED}; revoke it in Conclave: {command}"),
+            );
         };
         let status = self.keep_if_accepted(&label, record, Status::StillActive);
         (
             status,
-            format!("{ENDED}, or accept that with --keep {}", shell_word(&label)),
+            format!(
+                "{ENDED}; accept that with --keep {}, or revoke it in Conclave: {command}",
+                shell_word(&label)
+            ),
         )
     }
 
@@ -146,7 +157,7 @@ impl NamespaceCopy<'_> {
         }
         Ok(Some(match is_valid_at_source {
             None => {
-                let path = credential.path("lookup");
+                let path = accessor_path(credential.role.as_ref(), "lookup");
                 let detail = format!(
                     "it may have been revoked at the source; the source token needs `update` on {path}"
                 );
@@ -171,30 +182,15 @@ impl NamespaceCopy<'_> {
 }
 
 impl ImportedCredential {
-    /// The path that looks up or revokes it by accessor.
-    fn path(&self, verb: &str) -> String {
-        match &self.role {
-            Some(role) => format!("{}/secret-id-accessor/{verb}", role.path()),
-            None => format!("auth/token/{verb}-accessor"),
-        }
-    }
-
-    fn accessor_field(&self) -> &'static str {
-        match self.role {
-            Some(_) => "secret_id_accessor",
-            None => "accessor",
-        }
-    }
-
     /// `None` if the server's token may not look it up.
     async fn is_valid(&self, server: &Server, accessor: &str) -> Result<Option<bool>, ClientError> {
-        let Some(path) = encode_path(&self.path("lookup")) else {
+        let Some(path) = encode_path(&accessor_path(self.role.as_ref(), "lookup")) else {
             return Ok(None);
         };
         match server
             .query_unless::<IgnoredAny>(
                 &path,
-                &json!({ self.accessor_field(): accessor }),
+                &json!({ accessor_field(self.role.as_ref()): accessor }),
                 Reason::TokenNotFound,
             )
             .await
@@ -214,11 +210,32 @@ impl ImportedCredential {
                  by its value, then accept this with --keep"
             );
         };
-        let path = self.path(if self.role.is_some() { "destroy" } else { "revoke" });
-        format!(
-            "{ENDED}; accept that with --keep, or revoke it in Conclave: {} {}",
-            api_command("write", namespace, &path),
-            shell_word(&format!("{}={accessor}", self.accessor_field()))
-        )
+        let command = revoke_command(namespace, self.role.as_ref(), accessor);
+        format!("{ENDED}; accept that with --keep, or revoke it in Conclave: {command}")
     }
+}
+
+/// The path that looks up or revokes a secret ID of `role`, or otherwise a token, by its accessor.
+fn accessor_path(role: Option<&Object>, verb: &str) -> String {
+    match role {
+        Some(role) => format!("{}/secret-id-accessor/{verb}", role.path()),
+        None => format!("auth/token/{verb}-accessor"),
+    }
+}
+
+fn accessor_field(role: Option<&Object>) -> &'static str {
+    match role {
+        Some(_) => "secret_id_accessor",
+        None => "accessor",
+    }
+}
+
+fn revoke_command(namespace: &str, role: Option<&Object>, accessor: &str) -> String {
+    let path = accessor_path(role, if role.is_some() { "destroy" } else { "revoke" });
+    let field = format!("{}={accessor}", accessor_field(role));
+    format!(
+        "{} {}",
+        api_command("write", namespace, &path),
+        shell_word(&field)
+    )
 }

@@ -47,7 +47,10 @@ impl<'a> NamespaceCopy<'a> {
             let finding = planned_comparison.roles.get(&(mount.clone(), name.clone()));
             let is_wider = finding.is_some_and(|finding| finding.verdict == Verdict::Wider);
             if is_wider && self.admits_logins(mount, name) {
-                change.notes.push("it stays active in Conclave".to_owned());
+                change.notes.push(
+                    "it allows more than at the source (see the comparison), and stays active in Conclave"
+                        .to_owned(),
+                );
             }
             if change.decision.writes()
                 && let Some((status, reason)) = self.permission_obstacle(finding)

@@ -1,6 +1,6 @@
 //! Copies the secrets of each KV mount, and has their values compared.
 
-use super::{ledger::Record, namespace::NamespaceCopy, options::Choice};
+use super::{namespace::NamespaceCopy, options::Choice};
 use crate::{
     compare::{
         read_back::{READ_ROUTE, ReadBack},
@@ -10,19 +10,17 @@ use crate::{
     report::{Kind, Status},
     secrets::{
         batcher::Batcher,
-        destination::{CopyError, Destination},
+        destination::Destination,
         destroyed::DestroyedVersions,
         outcome::{ImportResult, Outcome},
         source::Source,
         walk::{self, Inventory, WalkItem},
     },
-    server::{encode_path, full_path},
+    server::full_path,
     snapshot::Object,
 };
 use conclave_client::ClientError;
 use futures::StreamExt;
-use serde::{Deserialize, Serialize};
-use serde_json::{json, value::RawValue};
 use sha2::{Digest, Sha256};
 use std::{collections::HashSet, pin::pin, sync::atomic::Ordering};
 
@@ -46,6 +44,8 @@ pub(super) struct Listing {
 
 const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source have no value in Conclave, and a later \
     import cannot add it. To copy those values, use --undelete on the first import.";
+const CONFLICT_NOTE: &str = "For a secret in conflict, --overwrite PATH takes the source's current value and metadata, and \
+    recoverably deletes the versions that differ. --keep PATH leaves it as it is in Conclave.";
 
 impl NamespaceCopy<'_> {
     pub(super) async fn copy_secrets(&mut self) -> Result<(), ClientError> {
@@ -325,113 +325,15 @@ impl NamespaceCopy<'_> {
         None
     }
 
-    /// Writes the source's current value as a new version. The histories cannot be merged, because a version number never
-    /// refers to two values. Later imports keep such a secret current until it is written in Conclave again.
-    async fn overwrite_secret(
-        &mut self,
-        source: &Source,
-        destination: &Source,
-        mount: &str,
-        name: &str,
-        conflict: String,
-    ) -> Result<(Status, String), ClientError> {
-        #[derive(Default, Deserialize)]
-        struct Metadata {
-            current_version: u32,
-        }
-        #[derive(Serialize)]
-        struct Version<'v> {
-            data: &'v RawValue,
-            options: serde_json::Value,
-        }
-        let (label, server) = (self.secret_path(mount, name), &self.destination_server);
-        let (key, name) = (format!("#{label}"), encode_path(name).unwrap_or_default());
-        let metadata_path = format!("{}/metadata/{name}", source.path);
-        let current_version = async || -> Result<u32, ClientError> {
-            let metadata = match source.has_versions {
-                true => server.read::<Metadata>(&metadata_path).await?,
-                false => None,
-            };
-            Ok(metadata.unwrap_or_default().current_version)
-        };
-        let mut version = current_version().await?;
-        let is_ours = self
-            .ledger
-            .get(&key)
-            .is_some_and(|record| record.version == Some(version));
-        if !is_ours && self.run.options.choices.of(&label) != Some(Choice::Overwrite) {
-            return Ok((Status::Conflict, conflict));
-        }
-        let path = format!(
-            "{}/{}{name}",
-            source.path,
-            if source.has_versions { "data/" } else { "" }
-        );
-        let read = async |side: &Source| match side.value(&path).await {
-            Ok(value) => Ok(Some(value)),
-            Err(CopyError::Secret(_)) => Ok(None),
-            Err(CopyError::All(error)) => Err(error),
-        };
-        let Some(value) = read(source).await? else {
-            return Ok((
-                Status::Conflict,
-                format!("{conflict}; the source has no current value to write"),
-            ));
-        };
-        let is_same = async || {
-            Ok::<_, ClientError>(
-                read(destination)
-                    .await?
-                    .is_some_and(|destination_value| destination_value.as_bytes() == value.as_bytes()),
-            )
-        };
-        let was_same = is_same().await?;
-        if !was_same && !self.run.options.is_dry_run {
-            let unparsable = |_| ClientError::Other(format!("{label}: the value is not JSON"));
-            let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
-            let options = json!({ "cas": version });
-            let write_result = match source.has_versions {
-                true => server.write(&path, &Version { data, options }).await,
-                false => server.write(&path, &data).await,
-            };
-            match write_result {
-                Err(ClientError::Invalid(reason)) => return Ok((Status::Rejected, reason)),
-                write_result => drop(write_result?),
-            }
-            if !is_same().await? {
-                return Ok((
-                    Status::Differs,
-                    "it has another value after it was overwritten".to_owned(),
-                ));
-            }
-            version = current_version().await?;
-        }
-        if source.has_versions {
-            let record = Record {
-                namespace: self.source.path.clone(),
-                version: Some(version),
-                ..Record::default()
-            };
-            self.ledger.set(key, Some(record));
-            self.ledger.save().await?;
-        }
-        let status = if was_same {
-            Status::Unchanged
-        } else {
-            Status::Updated
-        };
-        Ok((
-            status,
-            "it has the source's current value, but its own history and metadata".to_owned(),
-        ))
-    }
-
     /// With `--keep`, the operator accepts that a secret did not move.
     pub(super) fn report_secret(&mut self, mount: &str, name: &str, mut status: Status, detail: String) {
         let path = self.secret_path(mount, name);
         let has_failed = matches!(status, Status::Conflict | Status::Rejected | Status::Unreadable);
         if has_failed && self.run.options.choices.of(&path) == Some(Choice::Keep) {
             status = Status::Kept;
+        }
+        if status == Status::Conflict {
+            self.report.note(CONFLICT_NOTE);
         }
         self.report.record(Kind::Secret, path, status, detail);
     }

@@ -15,7 +15,7 @@ pub(super) struct ChangedIdentifier {
     next_apply: String,
 }
 
-pub(super) const HEADINGS: [&str; 4] = ["Object", "Identifier", "Reason", "Terraform's next apply"];
+static HEADINGS: [&str; 4] = ["Object", "Identifier", "Reason", "Terraform's next apply"];
 
 impl Report {
     pub(crate) fn has_changed_identifier(&self, identifier: &str) -> bool {
@@ -44,18 +44,28 @@ impl Report {
     }
 }
 
+/// The last column is only for those who use Terraform.
+pub(super) fn headings(report: &Report) -> &'static [&'static str] {
+    match report.has_terraform_state {
+        true => &HEADINGS,
+        false => &HEADINGS[..3],
+    }
+}
+
 pub(super) fn rows(report: &Report) -> Vec<Vec<String>> {
     let rows = report.changed_identifiers.iter().map(|row| {
         let identifier = match (&row.source, &row.conclave) {
             (Some(source), Some(conclave)) => format!("{} {source}, now {conclave}", row.identifier),
             _ => row.identifier.to_owned(),
         };
-        vec![
+        let mut cells = vec![
             row.path.clone(),
             identifier,
             row.reason.clone(),
             row.next_apply.clone(),
-        ]
+        ];
+        cells.truncate(headings(report).len());
+        cells
     });
     rows.collect()
 }

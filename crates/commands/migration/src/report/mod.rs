@@ -43,6 +43,7 @@ use unsupported::UnsupportedMount;
 pub struct Report {
     is_dry_run: bool,
     is_interrupted: bool,
+    pub(crate) has_terraform_state: bool,
     counts: BTreeMap<Kind, BTreeMap<Status, u64>>,
     /// Every object except the secrets that need no attention.
     objects: Vec<ObjectRow>,
@@ -93,6 +94,9 @@ struct ValueCounts {
     compared_now: u64,
     /// The other equal secrets.
     verified_earlier: u64,
+    /// The secrets that have the source's current value but their own version numbers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overwritten: Option<u64>,
 }
 
 /// Bounds the report's memory if all secrets of a large mount fail.
@@ -192,6 +196,10 @@ impl Report {
         *count += 1;
         self.values.secrets += 1;
         self.values.versions += version_count;
+    }
+
+    pub(crate) fn values_overwritten(&mut self) {
+        *self.values.overwritten.get_or_insert(0) += 1;
     }
 
     /// Records a secret that was copied, but does not read the same on both servers.

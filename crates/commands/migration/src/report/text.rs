@@ -96,7 +96,7 @@ fn sections(report: &Report, rows_max: usize) -> Vec<Section> {
         ("Import blocks", import_blocks(report, rows_max)),
         (
             "Identifiers that change",
-            table_blocks(&identifiers::HEADINGS, identifiers::rows(report), rows_max),
+            table_blocks(identifiers::headings(report), identifiers::rows(report), rows_max),
         ),
         ("Comparison", comparison(report, rows_max)),
         (
@@ -178,12 +178,14 @@ fn import_blocks(report: &Report, rows_max: usize) -> Vec<Block> {
 fn comparison(report: &Report, rows_max: usize) -> Vec<Block> {
     let mut blocks = Vec::new();
     let values = &report.values;
-    if values.secrets + values.different > 0 {
+    if values.secrets + values.different > 0 || values.overwritten.is_some() {
+        let overwritten = values.overwritten.map(|count| format!(", {count} overwritten"));
         blocks.push(Block::Sentence(format!(
-            "Secrets: {} equal ({}), {} different",
+            "Secrets: {} equal ({}), {} different{}",
             values.secrets,
             counted(values.versions, "version"),
-            values.different
+            values.different,
+            overwritten.unwrap_or_default()
         )));
     }
     if values.verified_earlier > 0 {
@@ -363,6 +365,24 @@ mod tests {
             report.record(Kind::TransitKey, "transit/keys/a", status, "");
             let text = report.render(ReportFormat::Table);
             assert!(text.ends_with("until they are copied or replaced."), "{text}");
+        }
+    }
+
+    #[test]
+    fn terraform_is_mentioned_only_with_its_state() {
+        let mut report = Report::new(false);
+        report.changed_identifier(
+            "sys/auth/a".to_owned(),
+            "accessor",
+            None,
+            "it is taken",
+            "updates it",
+        );
+        for has_state in [false, true] {
+            report.has_terraform_state = has_state;
+            let text = report.render(ReportFormat::Table);
+            assert!(text.contains("it is taken"), "{text}");
+            assert_eq!(text.contains("updates it"), has_state, "{text}");
         }
     }
 

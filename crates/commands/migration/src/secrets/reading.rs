@@ -3,6 +3,7 @@
 use conclave_types::plaintext::Plaintext;
 use jiff::Timestamp;
 use serde::Deserialize;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use zeroize::Zeroizing;
@@ -15,8 +16,18 @@ pub(crate) struct SourceReading {
     pub(crate) values: BTreeMap<u32, ValueDigest>,
 }
 
+/// A KV v2 secret without its values. It is empty for KV v1.
+#[derive(Default)]
+pub(crate) struct SecretState {
+    pub(crate) versions: SecretVersions,
+    /// The body of a request that sets its metadata.
+    pub(crate) settings: Value,
+    /// The `metadata_cas` that such a request needs, if any.
+    pub(crate) required_metadata_cas: Option<u64>,
+}
+
 /// The parts of a KV v2 secret's metadata that decide what a read returns.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(crate) struct SecretVersions {
     pub(crate) current_version: u32,
     pub(crate) versions: Option<BTreeMap<u32, VersionState>>,
@@ -47,14 +58,22 @@ impl SourceReading {
 
 impl SecretVersions {
     pub(crate) fn readable(&self, now: Timestamp) -> BTreeSet<u32> {
-        let readable = self.versions.iter().flatten().filter(|(_, state)| {
+        self.matching(|state| {
             let is_deleted = state
                 .deletion_time
                 .parse()
                 .is_ok_and(|time: Timestamp| time <= now);
             !state.destroyed && !is_deleted
-        });
-        readable.map(|(version, _)| *version).collect()
+        })
+    }
+
+    pub(crate) fn matching(&self, is_match: impl Fn(&VersionState) -> bool) -> BTreeSet<u32> {
+        let versions = self
+            .versions
+            .iter()
+            .flatten()
+            .filter(|(_, state)| is_match(state));
+        versions.map(|(version, _)| *version).collect()
     }
 
     /// `None` if the server reports none.

@@ -3,7 +3,7 @@
 use super::{
     destination::{self, CopyError, Destination, changed_at_source, source_error},
     outcome::{ImportResult, Outcome},
-    reading::{SecretVersions, SourceReading, ValueDigest, VersionState},
+    reading::{SecretState, SecretVersions, SourceReading, ValueDigest, VersionState},
     undelete::UndeleteLog,
 };
 use crate::server::{Page, Server, encode_path, full_path};
@@ -15,7 +15,7 @@ use conclave_proto::messages::{
 use conclave_types::{object::Object, plaintext::Plaintext};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use serde_json::{json, value::RawValue};
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 /// The source KV mount.
@@ -185,6 +185,32 @@ impl Source {
         }
         let values = values.into_inner();
         Ok((import_result, SourceReading { versions, values }))
+    }
+
+    /// Reads the state of the secret with this URL-encoded name. `None` if a KV v2 mount does not have it.
+    pub(crate) async fn state(&self, name: &str) -> Result<Option<SecretState>, ClientError> {
+        if !self.has_versions {
+            return Ok(Some(SecretState::default()));
+        }
+        let metadata: Option<Metadata> = self
+            .server
+            .read(&format!("{}/metadata/{name}", self.path))
+            .await?;
+        Ok(metadata.map(|metadata| {
+            let mut settings = json!(metadata.rules);
+            settings["custom_metadata"] = json!(metadata.custom_metadata.unwrap_or_default());
+            settings["metadata_cas_required"] = metadata.metadata_cas_required.into();
+            SecretState {
+                versions: SecretVersions {
+                    current_version: metadata.current_version,
+                    versions: metadata.versions,
+                },
+                settings,
+                required_metadata_cas: metadata
+                    .metadata_cas_required
+                    .then_some(metadata.current_metadata_version),
+            }
+        }))
     }
 
     async fn metadata(

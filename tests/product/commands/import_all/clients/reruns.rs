@@ -314,6 +314,74 @@ async fn imported_secrets_without_a_value_do_not_keep_a_removed_mount() {
     );
 }
 
+#[tokio::test]
+async fn overwritten_secrets_follow_the_source_until_they_are_changed_in_conclave() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
+    let names = ["destroyed", "deleted", "removed", "configured", "restored"];
+    for name in names {
+        put(vault, name, "HIDDEN-erased").await;
+    }
+    servers.import(&[], 0).await;
+    for name in names {
+        vault.delete(&format!("kv/metadata/{name}")).await;
+        put(vault, name, "HIDDEN-1").await;
+    }
+    servers.import(&["--overwrite", "kv/*", "--dry-run"], 0).await;
+    assert_eq!(conclave.status("kv/data/removed?version=1").await, 200);
+    let report = servers.import(&["--overwrite", "kv/*"], 0).await;
+    assert_eq!(report.json["values"]["overwritten"], 5);
+    assert_eq!(conclave.status("kv/data/removed?version=1").await, 404);
+    assert_eq!(
+        conclave.read("kv/data/removed").await["data"]["value"],
+        "HIDDEN-1"
+    );
+    servers.import(&[], 0).await.assert_nothing_copied();
+
+    // The source's version 1 is Conclave's version 2.
+    let (first, second) = (json!({"versions": [1]}), json!({"versions": [2]}));
+    put(vault, "destroyed", "HIDDEN-2").await;
+    vault.write("kv/destroy/destroyed", first.clone()).await;
+    vault.delete("kv/data/deleted").await;
+    vault.delete("kv/metadata/removed").await;
+    vault
+        .write("kv/metadata/configured", json!({"cas_required": true}))
+        .await;
+    conclave.write("kv/undelete/restored", first).await;
+    servers.import(&["--prune"], 5).await.assert_statuses(&[
+        ("kv/destroyed (version 1)", "deleted_at_source"),
+        ("kv/removed", "pruned"),
+        ("kv/restored", "conflict"),
+    ]);
+    for (name, status) in [
+        ("destroyed", 200),
+        ("destroyed?version=2", 404),
+        ("deleted", 404),
+        ("removed", 404),
+        ("restored?version=1", 200),
+    ] {
+        assert_eq!(
+            conclave.status(&format!("kv/data/{name}")).await,
+            status,
+            "{name}"
+        );
+    }
+    assert_eq!(
+        conclave.read("kv/metadata/configured").await["cas_required"],
+        true
+    );
+
+    conclave.write("kv/undelete/removed", second).await;
+    let options = ["--prune", "--destroy-versions", "--keep", "kv/restored"];
+    servers.import(&options, 5).await.assert_statuses(&[
+        ("kv/destroyed (version 1)", "rejected"),
+        ("kv/removed", "deleted_at_source"),
+    ]);
+    assert_eq!(conclave.status("kv/data/removed").await, 200);
+}
+
 /// A Vault with the KV v2 mount `kv`, and an empty cluster. The import reaches each through a proxy.
 struct Servers {
     cluster: TestCluster,

@@ -114,6 +114,7 @@ impl TerraformState {
 
     /// Reports each credential, after all objects.
     pub(super) fn report(&self, report: &mut Report) {
+        report.has_terraform_state = !self.credentials.is_empty() || !self.mounts.is_empty();
         let written_paths = report.written_configurations();
         let mut foreign_files = BTreeMap::new();
         for (path, credentials) in &self.credentials {

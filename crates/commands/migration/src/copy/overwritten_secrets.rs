@@ -1,0 +1,281 @@
+//! Resolves a secret's conflict with the source's current value, and follows the source in later runs.
+//!
+//! The histories cannot be merged, because a version number never refers to two values. So an overwritten secret has its own
+//! version numbers, and the cluster sees the import's writes as local ones. The ledger tells them apart.
+//!
+//! Invariant: after a run, each readable version is the current one with the source's current value, or has the value of the
+//! source's readable version of that number. Other versions are deleted but never destroyed, because they may be Conclave's own.
+
+use super::{ledger::Record, namespace::NamespaceCopy, options::Choice};
+use crate::{
+    report::{Kind, Status, api_command},
+    secrets::{
+        destination::CopyError,
+        reading::{SecretState, SecretVersions},
+        source::Source,
+    },
+    server::encode_path,
+};
+use conclave_client::ClientError;
+use conclave_types::plaintext::Plaintext;
+use jiff::Timestamp;
+use serde::Serialize;
+use serde_json::{Value, json, value::RawValue};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
+
+impl NamespaceCopy<'_> {
+    /// Requires `--overwrite`, unless the secret is as an earlier run's overwrite left it.
+    pub(super) async fn overwrite_secret(
+        &mut self,
+        source: &Source,
+        destination: &Source,
+        mount: &str,
+        name: &str,
+        conflict: String,
+    ) -> Result<(Status, String), ClientError> {
+        let (label, path) = (
+            self.secret_path(mount, name),
+            encode_path(name).unwrap_or_default(),
+        );
+        let mut local = destination.state(&path).await?.unwrap_or_default();
+        if !self.is_as_overwritten(&label, &local)
+            && self.run.options.choices.of(&label) != Some(Choice::Overwrite)
+        {
+            return Ok((Status::Conflict, conflict));
+        }
+        let Some(original) = source.state(&path).await? else {
+            return Ok((Status::Conflict, conflict));
+        };
+        let mut overwrite = Overwrite {
+            source,
+            destination,
+            path: &path,
+            original: &original,
+            is_dry_run: self.run.options.is_dry_run,
+            is_changed: false,
+        };
+        let deleted_versions = match overwrite.run(&mut local).await {
+            Err(ClientError::Invalid(reason)) => return Ok((Status::Rejected, reason)),
+            result => result?,
+        };
+        self.record_overwritten(destination, &label, &local).await?;
+        self.report.values_overwritten();
+        self.report_destroyed_versions(
+            mount,
+            name,
+            &original.versions,
+            &local.versions,
+            &deleted_versions,
+        );
+
+        let mut detail = "it was overwritten and follows the source".to_owned();
+        if source.has_versions {
+            detail += ", but has its own version numbers, so clients must not request a version by number";
+        }
+        if !deleted_versions.is_empty() {
+            detail += &format!(
+                "; deleted recoverably, because the source does not have the same value: version {}",
+                list(&deleted_versions)
+            );
+        }
+        let status = match overwrite.is_changed {
+            true => Status::Updated,
+            false => Status::Unchanged,
+        };
+        Ok((status, detail))
+    }
+
+    /// Whether no one has changed the secret since an import overwrote it. KV v1 cannot show that.
+    pub(super) fn is_as_overwritten(&self, label: &str, local: &SecretState) -> bool {
+        self.ledger.get(&format!("#{label}")).is_some_and(|record| {
+            // Older imports recorded only the version.
+            record.version == Some(local.versions.current_version)
+                && record
+                    .digest
+                    .as_ref()
+                    .is_none_or(|recorded| *recorded == digest(local))
+        })
+    }
+
+    pub(super) async fn record_overwritten(
+        &mut self,
+        destination: &Source,
+        label: &str,
+        local: &SecretState,
+    ) -> Result<(), ClientError> {
+        let record = Record {
+            namespace: self.source.path.clone(),
+            version: destination.has_versions.then_some(local.versions.current_version),
+            digest: Some(digest(local)),
+            ..Record::default()
+        };
+        self.ledger.set(format!("#{label}"), Some(record));
+        self.ledger.save().await
+    }
+
+    /// Any deleted version may have the value of a destroyed one, so the operator must choose. In a dry run,
+    /// `deleted_versions` are still readable in `local`.
+    fn report_destroyed_versions(
+        &mut self,
+        mount: &str,
+        name: &str,
+        original: &SecretVersions,
+        local: &SecretVersions,
+        deleted_versions: &BTreeSet<u32>,
+    ) {
+        let destroyed = original.matching(|state| state.destroyed);
+        let mut recoverable = &local.matching(|state| !state.destroyed) - &local.readable(Timestamp::now());
+        recoverable.extend(deleted_versions);
+        if destroyed.is_empty() || recoverable.is_empty() {
+            return;
+        }
+        let status = match self.run.options.destroys_versions {
+            true => Status::Rejected,
+            false => Status::DeletedAtSource,
+        };
+        let detail = format!(
+            "it is destroyed at the source, but version {} can be undeleted in Conclave; --destroy-versions skips an \
+             overwritten secret, whose numbers differ, so destroy each with: {} versions=NUMBER",
+            list(&recoverable),
+            api_command("write", &self.source.path, &format!("{mount}/destroy/{name}"))
+        );
+        let label = format!("{} (version {})", self.secret_path(mount, name), list(&destroyed));
+        self.report.record(Kind::Version, label, status, detail);
+    }
+}
+
+/// The writes to one secret. `ClientError::Invalid` affects only this secret.
+struct Overwrite<'o> {
+    source: &'o Source,
+    destination: &'o Source,
+    /// The secret's URL-encoded name.
+    path: &'o str,
+    /// The secret at the source.
+    original: &'o SecretState,
+    is_dry_run: bool,
+    is_changed: bool,
+}
+
+impl Overwrite<'_> {
+    /// Returns the versions that it deletes, and keeps `local` up to date.
+    async fn run(&mut self, local: &mut SecretState) -> Result<BTreeSet<u32>, ClientError> {
+        let readable = self.original.versions.readable(Timestamp::now());
+        let has_value =
+            !self.source.has_versions || readable.contains(&self.original.versions.current_version);
+        let has_same_value = has_value && self.copy_current_value(local).await?;
+        let mut outdated_versions = BTreeSet::new();
+        for version in local.versions.readable(Timestamp::now()) {
+            let is_current = version == local.versions.current_version;
+            if is_current && has_same_value {
+                continue;
+            }
+            let is_same = (has_value || !is_current)
+                && readable.contains(&version)
+                && self.local_value(local, version).await? == Some(self.source_value(version).await?);
+            if !is_same {
+                outdated_versions.insert(version);
+            }
+        }
+        if !outdated_versions.is_empty() {
+            self.write("delete/", &json!({ "versions": outdated_versions }), local)
+                .await?;
+        }
+        if local.settings != self.original.settings {
+            let mut settings = self.original.settings.clone();
+            if let Some(version) = local.required_metadata_cas {
+                settings["metadata_cas"] = version.into();
+            }
+            self.write("metadata/", &settings, local).await?;
+        }
+        Ok(outdated_versions)
+    }
+
+    /// Returns whether the current version has the source's value afterwards, which a dry run does not achieve.
+    async fn copy_current_value(&mut self, local: &mut SecretState) -> Result<bool, ClientError> {
+        #[derive(Serialize)]
+        struct Version<'v> {
+            data: &'v RawValue,
+            options: Value,
+        }
+        let value = self.source_value(self.original.versions.current_version).await?;
+        if self
+            .local_value(local, local.versions.current_version)
+            .await?
+            .as_ref()
+            == Some(&value)
+        {
+            return Ok(true);
+        }
+        let unparsable = |_| ClientError::Invalid("the value is not JSON".to_owned());
+        let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
+        let options = json!({ "cas": local.versions.current_version });
+        match self.source.has_versions {
+            true => self.write("data/", &Version { data, options }, local).await?,
+            false => self.write("", &data, local).await?,
+        }
+        let is_same = self
+            .local_value(local, local.versions.current_version)
+            .await?
+            .as_ref()
+            == Some(&value);
+        if !is_same && !self.is_dry_run {
+            let reason = "it has a different value after it was overwritten";
+            return Err(ClientError::Invalid(reason.to_owned()));
+        }
+        Ok(is_same)
+    }
+
+    async fn write(
+        &mut self,
+        route: &str,
+        body: &impl Serialize,
+        local: &mut SecretState,
+    ) -> Result<(), ClientError> {
+        self.is_changed = true;
+        if !self.is_dry_run {
+            let path = format!("{}/{route}{}", self.destination.path, self.path);
+            self.destination.server.write(&path, body).await?;
+            *local = self.destination.state(self.path).await?.unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    async fn source_value(&self, version: u32) -> Result<Plaintext, ClientError> {
+        let value = read(self.source, self.path, version, &self.original.versions).await?;
+        value.ok_or_else(|| {
+            ClientError::Invalid(
+                "it cannot be overwritten, because the source did not return a value".to_owned(),
+            )
+        })
+    }
+
+    async fn local_value(&self, local: &SecretState, version: u32) -> Result<Option<Plaintext>, ClientError> {
+        read(self.destination, self.path, version, &local.versions).await
+    }
+}
+
+async fn read(
+    mount: &Source,
+    path: &str,
+    version: u32,
+    versions: &SecretVersions,
+) -> Result<Option<Plaintext>, ClientError> {
+    match mount.version_value(path, version, Some(versions)).await {
+        Ok(value) => Ok(Some(value)),
+        Err(CopyError::Secret(_)) => Ok(None),
+        Err(CopyError::All(error)) => Err(error),
+    }
+}
+
+/// Changes when a user deletes or restores a version or changes the metadata, but not when a version expires.
+fn digest(secret: &SecretState) -> String {
+    let versions = secret
+        .versions
+        .matching(|state| !state.destroyed && state.deletion_time.is_empty());
+    hex::encode(&Sha256::digest(format!("{} {}", list(&versions), secret.settings))[..16])
+}
+
+fn list(versions: &BTreeSet<u32>) -> String {
+    Vec::from_iter(versions.iter().map(u32::to_string)).join(", ")
+}
