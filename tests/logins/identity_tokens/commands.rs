@@ -63,8 +63,12 @@ async fn the_cli_sets_up_issues_and_verifies_tokens() {
     let verify = format!("verify --file {}", file.display());
     assert_eq!(json_of(&cluster, &verify)["claims"]["id"], user.entity_id);
     assert_fails(&cluster, &format!("{verify} --audience other"), 5, "audience");
+    json_of(&cluster, "key rotate k");
+    json_of(&cluster, &verify);
+    let newer_token = oidc.token(&user, "r").await;
     json_of(&cluster, "key rotate k --revoke --yes");
     assert_fails(&cluster, &verify, 5, "signature");
+    assert!(oidc.fault(&newer_token).await.contains("signature"));
 
     assert_eq!(json_of(&cluster, "key list")["k"]["algorithm"], "EdDSA");
     assert_fails(&cluster, "key remove k --yes", 5, "roles: r");

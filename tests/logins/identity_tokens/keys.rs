@@ -205,3 +205,18 @@ async fn a_key_that_is_due_rotates_once() {
     );
     assert!(metric(&cluster, 0, "conclave_identity_key_rotation_failures_total").await < 1.0);
 }
+
+#[tokio::test]
+async fn a_rotation_can_withdraw_the_retired_public_keys() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let oidc = Oidc::new(&Vault::root(&cluster), "");
+    oidc.add_key_and_role("k").await;
+    let user = oidc.log_in().await;
+    let older_token = oidc.token(&user, "k").await;
+    oidc.write("key/k/rotate", json!({})).await;
+    let newer_token = oidc.token(&user, "k").await;
+    oidc.write("key/k/rotate", json!({"withdraw_retired": true}))
+        .await;
+    assert!(oidc.fault(&older_token).await.contains("signature"));
+    assert_eq!(oidc.fault(&newer_token).await, "");
+}

@@ -54,7 +54,7 @@ enum Action {
     ///
     /// A token needs `update` on key/NAME/rotate.
     Rotate {
-        /// Withdraw the public key that signed until now, so that its tokens stop verifying
+        /// Withdraw every public key that has signed, so that all tokens of this key stop verifying
         #[arg(long)]
         revoke: bool,
         #[command(flatten)]
@@ -239,27 +239,42 @@ async fn write(
     })
 }
 
-/// `revocation` is set if the tokens of the key pair that signed until now are to end.
+/// `revocation` is set if the key's tokens are to stop verifying.
 async fn rotate(
     mount: &Mount<'_>,
     name: &str,
     revocation: Option<&Confirmation>,
     format: Format,
 ) -> Result<(), CliError> {
+    const WITHDRAW_RETIRED: &str = "withdraw_retired";
     let path = format!("{}/rotate", objects::path(mount, KIND, name)?);
     let printed = mount.printed(name);
-    let (mut fields, mut consequence) = (json!({}), "Its tokens stay valid until they expire.");
-    if let Some(confirmation) = revocation {
-        confirmation.require(&format!(
-            "End all tokens that the key {printed} has signed since its last rotation?"
-        ))?;
-        fields["verification_ttl"] = json!(0);
-        consequence = "Tokens since its previous rotation end as verifiers fetch the public keys again.";
-    }
-    mount
-        .session
-        .send(VaultRequest::write(&path, &fields).long_running())
-        .await?;
+    let request = |fields: Value| VaultRequest::write(&path, &fields).long_running();
+    let consequence = if let Some(confirmation) = revocation {
+        confirmation.require(&format!("Revoke all tokens that the key {printed} has signed?"))?;
+        let fields = json!({"verification_ttl": 0, WITHDRAW_RETIRED: true});
+        let is_complete = match mount.session.send(request(fields)).await {
+            // A policy's `allowed_parameters` can lack the field.
+            Err(error) if error.is_denied() => {
+                mount
+                    .session
+                    .send(request(json!({"verification_ttl": 0})))
+                    .await?;
+                false
+            }
+            // A node of release 0.4 ignores it, with a warning.
+            result => !result?.warnings().concat().contains(WITHDRAW_RETIRED),
+        };
+        if is_complete {
+            "Verifiers reject its earlier tokens once they fetch the public keys again. Repeat this if you restore an older backup."
+        } else {
+            format.warn("tokens from before its previous rotation stay valid, because this node is too old or your policy forbids the parameter withdraw_retired");
+            "Only the tokens since its previous rotation are revoked."
+        }
+    } else {
+        mount.session.send(request(json!({}))).await?;
+        "Its tokens stay valid until they expire."
+    };
     let report = json!({"name": name, "revoked": revocation.is_some()});
     format.print(&report, || format!("The key {printed} is rotated. {consequence}"))
 }

@@ -42,6 +42,11 @@ const VERIFICATION_TTL: Field = field(
     Kind::Duration,
     "How long the public key that signed until now stays published, instead of the key's setting. 0 ends its tokens.",
 );
+const WITHDRAW_RETIRED: Field = field(
+    "withdraw_retired",
+    Kind::Flag,
+    "Whether to withdraw the public keys that earlier rotations retired, which ends their tokens.",
+);
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let list = || RouteSpec::new("The keys that sign identity tokens.").list(List, list);
@@ -53,7 +58,7 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
         .with_options(RouteOptions::with_existence_check(exists));
     let rotate = RouteSpec::new("Rotates a key now.")
         .write(Put, rotate)
-        .fields(&[VERIFICATION_TTL]);
+        .fields(&[VERIFICATION_TTL, WITHDRAW_RETIRED]);
     vec![
         ("/identity/oidc/key", list()),
         ("/identity/oidc/key/", list()),
@@ -198,24 +203,34 @@ async fn try_write(call: &Call, name: &str, fields: &Fields) -> Result<(), Vault
 async fn rotate(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     let ttl_ms = Millis::parse(&fields, VERIFICATION_TTL.name)?;
+    let withdraws_retired = fields.flag(WITHDRAW_RETIRED.name)?.unwrap_or_default();
     prepare(&call, name).await?;
-    retry_on_change(&call.app, || try_rotate(&call, name, ttl_ms)).await?;
+    retry_on_change(&call.app, || try_rotate(&call, name, ttl_ms, withdraws_retired)).await?;
     Ok(envelope::no_content(
         &call.caller,
-        &fields.warnings(&[VERIFICATION_TTL]),
+        &fields.warnings(&[VERIFICATION_TTL, WITHDRAW_RETIRED]),
     ))
 }
 
-async fn try_rotate(call: &Call, name: &str, verification_ttl_ms: Option<u64>) -> Result<(), VaultError> {
+async fn try_rotate(
+    call: &Call,
+    name: &str,
+    verification_ttl_ms: Option<u64>,
+    withdraws_retired: bool,
+) -> Result<(), VaultError> {
     let now_ms = current_time_ms(&call.app).await?;
     let key = NamedKey::find(&call.app, &call.address.mounted, name).await?;
     let key = key.ok_or_else(|| invalid(format!("no named key found at {name:?}")))?;
-    let rotation = Rotation {
+    let mut rotation = Rotation {
         description: "key rotated",
         settings: KeySettings::clone(&key.settings),
         verification_ttl_ms: verification_ttl_ms.unwrap_or(key.settings.verification_ttl_ms),
         precondition: None,
     };
+    if withdraws_retired {
+        rotation.description = "key rotated, and its retired public keys withdrawn";
+        rotation.settings.retired.clear();
+    }
     key.settings
         .check_verification_ttl(rotation.verification_ttl_ms)?;
     rotation.check_capacity(now_ms)?;
