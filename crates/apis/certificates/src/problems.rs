@@ -3,6 +3,7 @@
 use crate::rfc3339;
 use conclave_files::chain_expiry::WARNING_MS_MAX;
 use conclave_proto::certificates::{CertificateProblem, ExpiringIssuer, mount_command};
+use conclave_types::shell::shell_word;
 
 /// An issuer that can issue.
 #[derive(Default)]
@@ -20,6 +21,8 @@ pub struct IssuerSpec {
     pub longest_certificate: Option<LongestCertificate>,
     /// Whether a successor has taken over, so that its expiry does not matter.
     pub is_replaced: bool,
+    /// Whether it is neither the default nor a role's issuer.
+    pub is_unused: bool,
 }
 
 /// The longest lifetime for which one of an issuer's roles needs a valid chain.
@@ -46,6 +49,14 @@ impl IssuerSpec {
     }
 
     pub(crate) fn explain(&self, item: &ExpiringIssuer, now_ms: u64) -> CertificateProblem {
+        if item.revoked_in.is_some() && self.is_unused {
+            let message = format!("An issuer must be retired: {item}");
+            let advice = format!(
+                "Reissue its certificates, and run `conclave api patch {} usage=read-only,crl-signing,ocsp-signing --namespace root`.",
+                shell_word(&format!("{}issuer/{}", item.mount, self.id))
+            );
+            return CertificateProblem::new(CertificateProblem::ISSUER, &item.mount, message, &advice);
+        }
         let mut message = format!("An issuer needs a successor: {item}");
         let mut advice = format!(
             "{} replaces an intermediate; below an offline root, use `request-issuer`.",

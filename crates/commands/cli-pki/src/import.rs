@@ -95,11 +95,13 @@ impl Import {
                     false => "The default issuer is unchanged; --default selects this one.".to_owned(),
                 };
                 format!(
-                    "Imported {} into {mount} as issuer {}. Revocations: {}. Unexpired certificates: {}.\n{next}",
+                    "Imported {} into {mount} as issuer {}. Revocations: {}. Unexpired certificates: {}.\n\
+                     By default its CRLs now expire after 72 hours. If a verifier reads them from a file, run `{}` hourly.\n{next}",
                     one_line(&ca.certificate.subject.to_string()),
                     self.name,
                     result["revocations"],
-                    result["certificates"]
+                    result["certificates"],
+                    mount.command("crl --output FILE")
                 )
             })
         };

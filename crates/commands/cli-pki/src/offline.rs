@@ -112,7 +112,8 @@ impl InstallIssuer {
             let report: TaskReport = run_task(session, "pki/install", &request).await?;
             let mount = self.mount.select(Engine::Pki).open(session);
             let advice = format!(
-                "If the mount has no role and URLs yet: {}",
+                "Conclave cannot sign the root's CRL. Publish and renew it yourself, or verifiers that check it reject this CA.\n\
+                 If the mount has no role and URLs yet: {}",
                 mount.command("setup --domain DOMAIN")
             );
             // A renewal also updates the default issuer.

@@ -23,8 +23,7 @@ pub enum IssuerAction {
 
 /// List the issuers of a PKI mount
 ///
-/// It needs no token. It does not check whether another mount has revoked an issuer's certificate; `conclave status` does,
-/// but only among the mounts of the same namespace.
+/// An issuer is also shown as revoked if another mount has revoked it, or a CA above it. It needs no token.
 #[derive(Args, Debug)]
 pub struct Issuers {
     #[command(flatten)]
@@ -36,10 +35,10 @@ pub struct Issuers {
 /// It needs no token.
 #[derive(Args, Debug)]
 pub struct Chain {
-    /// Only the root, which clients must trust
+    /// Only the root, which clients must trust. It never prints a revoked one
     #[arg(long)]
     root: bool,
-    /// Those of every issuer that has neither expired nor been revoked in this mount, as needed during a rotation
+    /// Those of every issuer that has neither expired nor been revoked, as needed during a rotation
     #[arg(long, conflicts_with = "issuer")]
     all_issuers: bool,
     #[command(flatten)]
@@ -108,9 +107,13 @@ pub(crate) async fn list_issuers(mount: &Mount<'_>) -> Result<Vec<Value>, CliErr
 /// The issuers that have a key, the default one first.
 pub(crate) async fn list_signers(mount: &Mount<'_>) -> Result<Vec<Value>, CliError> {
     let mut issuers = list_issuers(mount).await?;
-    issuers.retain(|issuer| issuer["key_id"].as_str().is_some_and(|id| !id.is_empty()));
+    issuers.retain(has_key);
     issuers.sort_by_key(|issuer| issuer["is_default"] != true);
     Ok(issuers)
+}
+
+fn has_key(issuer: &Value) -> bool {
+    issuer["key_id"].as_str().is_some_and(|id| !id.is_empty())
 }
 
 pub(crate) fn id_of(issuer: &Value) -> &str {
@@ -123,6 +126,11 @@ fn is_expired(issuer: &Value) -> bool {
     not_after
         .parse::<Timestamp>()
         .is_ok_and(|time| time < Timestamp::now())
+}
+
+/// Whether any mount has revoked the issuer or a CA above it. A node of release 0.4 reports only this mount's revocations.
+fn is_revoked(issuer: &Value) -> bool {
+    issuer["revoked"] == true || issuer["chain_revoked"] == true
 }
 
 impl Issuers {
@@ -161,24 +169,45 @@ impl Chain {
             true => Vec::new(),
             false => self.read(mount, name).await?,
         };
-        if !self.all_issuers && (self.download.one_issuer || !self.root) {
+        let issuers = list_issuers(mount).await?;
+        let mut revoked = Vec::new();
+        for issuer in issuers.iter().filter(|issuer| is_revoked(issuer)) {
+            let path = mount.route(&format!("issuer/{}/json", id_of(issuer)));
+            if let Some(view) = mount.session.read::<Value>(&path).await? {
+                revoked.push(Certificate::from_pem(view["certificate"].as_str().unwrap_or_default())?.pem);
+            }
+        }
+        if !self.all_issuers && !self.root {
+            if certificates.iter().any(|pem| revoked.contains(pem)) {
+                mount.session.warn("this chain has a revoked CA");
+            }
             return Ok(certificates);
         }
-        let issuers = list_signers(mount).await?;
-        for issuer in issuers
-            .iter()
-            .filter(|issuer| issuer["revoked"] != true && !is_expired(issuer))
-        {
+        let signers = issuers.iter().filter(|issuer| {
+            !self.download.one_issuer && has_key(issuer) && issuer["revoked"] != true && !is_expired(issuer)
+        });
+        let mut signers: Vec<&Value> = signers.collect();
+        signers.sort_by_key(|issuer| issuer["is_default"] != true);
+        for issuer in signers {
             let mut others = self.read(mount, id_of(issuer)).await?;
             others.retain(|pem| !certificates.contains(pem));
             if self.all_issuers {
                 certificates.extend(others);
-            } else if !others.is_empty() {
+            } else if others.iter().any(|pem| !revoked.contains(pem)) {
                 mount.session.warn(&format!(
                     "issuer {} has another root; --all-issuers adds it",
                     id_of(issuer)
                 ));
             }
+        }
+        // No CRL lists a root, so only its removal from their trust stores reaches verifiers.
+        let has_revoked = certificates.iter().any(|pem| revoked.contains(pem));
+        certificates.retain(|pem| !revoked.contains(pem));
+        if certificates.is_empty() && (has_revoked || (self.all_issuers && !revoked.is_empty())) {
+            return Err(CliError::Invalid(format!(
+                "the CA is revoked, so clients must stop trusting it; see `{}`",
+                mount.command("issuer list")
+            )));
         }
         Ok(certificates)
     }
@@ -306,7 +335,7 @@ fn issuer_row(issuer: &Value) -> [String; 6] {
         )
     };
     let is_expired = is_expired(issuer);
-    let is_revoked = issuer["revoked"] == true;
+    let is_revoked = is_revoked(issuer);
     let states = [
         (issuer["is_default"] == true, "default"),
         (is_revoked, "revoked"),

@@ -48,6 +48,7 @@ enum Subject<'a> {
 }
 
 /// A mount that has the certificate's issuer.
+#[derive(Clone)]
 struct Target {
     /// From the session's namespace, with a trailing slash.
     mount: String,
@@ -158,6 +159,9 @@ impl Revoke<'_> {
             }
         };
         let mut targets = find_targets(&public, mounts, &certificate).await?;
+        // An offline root's intermediate can be revoked only in the mounts that have it as an issuer.
+        let mut own_mounts = targets.clone();
+        own_mounts.retain(|target| target.issuer_id.is_some());
         targets.retain(|target| target.has_key || self.mount.mount.is_some());
         for _ in 0..NAMESPACES_MAX {
             let Some(parent) = namespaces.pop_front().filter(|_| targets.is_empty()) else {
@@ -173,6 +177,9 @@ impl Revoke<'_> {
                     namespaces.push_back(namespace);
                 }
             }
+        }
+        if targets.is_empty() {
+            targets = own_mounts;
         }
         Ok((!targets.is_empty()).then_some((certificate, targets)))
     }

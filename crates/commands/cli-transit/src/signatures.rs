@@ -142,7 +142,9 @@ impl Verify {
         let verdict = self.key.run(format, verify).await?;
         if !verdict.valid {
             format.print(&verdict, String::new)?;
-            return Err(CliError::Invalid(format!("the {noun} does not match")));
+            return Err(CliError::Invalid(format!(
+                "the {noun} does not match; check that --hash and the other options are those that it was created with"
+            )));
         }
         format.print(&verdict, || format!("The {noun} is valid."))
     }

@@ -19,7 +19,7 @@ use conclave_vault::{
     policies::expiry_clock_ms,
     tokens::MountTtls,
 };
-use conclave_x509::{Certificate, check_can_issue, format_time};
+use conclave_x509::{Certificate, check_can_issue, forbids_domain, format_time};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// How many URLs of one issuer and its chain are checked.
@@ -161,6 +161,7 @@ fn issuer_spec(issuer: &Issuer, roles: &[(String, Arc<Role>)], mount: MountTtls,
         expiring_parent: expiring_parent(issuer).map(|parent| parent.subject.to_string()),
         longest_certificate: None,
         is_replaced: roles.is_empty() && is_replaced(issuer),
+        is_unused: roles.is_empty() && !issuer.is_default(),
     };
     // Truncation fits certificates into the issuer's own validity, but not into a parent's.
     if issuer.not_after_behavior != NotAfterBehavior::Truncate || spec.expiring_parent.is_some() {
@@ -211,6 +212,11 @@ fn obstacle(role: &Role, issuer: Option<&Issuer>, now_ms: u64) -> Option<String>
     if let Err(error) = check_can_issue(&issuer.chain()) {
         return Some(format!("with issuer {label}: {error}"));
     }
+    if are_domains_forbidden(role, issuer) {
+        return Some(format!(
+            "for its domains, because the name constraints of issuer {label} forbid them"
+        ));
+    }
     if seconds_to_ms(issuer.certificate.not_before).saturating_add(role.backdating_ms())
         > now_ms + TRANSIENT_MS
     {
@@ -221,6 +227,13 @@ fn obstacle(role: &Role, issuer: Option<&Issuer>, now_ms: u64) -> Option<String>
     let time_s = role.fixed_not_after?;
     (seconds_to_ms(time_s) < now_ms + WARNING_MS_MAX)
         .then(|| format!("after {}, its not_after", format_time(time_s)))
+}
+
+/// Only a role for servers needs DNS names. Others can use their domains in email addresses.
+fn are_domains_forbidden(role: &Role, issuer: &Issuer) -> bool {
+    let (chain, domains) = (issuer.chain(), &role.allowed_domains);
+    let is_forbidden = |domain: &String| !domain.contains(['*', '{']) && forbids_domain(&chain, domain);
+    role.server_flag && !role.allow_any_name && !domains.is_empty() && domains.iter().all(is_forbidden)
 }
 
 /// Looks up the routes of the URLs in new certificates and in their chain. It connects to nothing, so other origins than the

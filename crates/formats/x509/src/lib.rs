@@ -49,7 +49,7 @@ pub use ocsp::{
     PendingResponder,
 };
 pub use oid::Oid;
-pub use path_check::check_can_issue;
+pub use path_check::{check_can_issue, forbids_domain};
 pub use pem::{PemBundle, PrivateKeyFormat, parse_private_key, private_key_der, private_key_pem, to_pem};
 pub use renewal::changed_restrictions;
 pub use request::{CertificateRequest, create_request};

@@ -52,6 +52,14 @@ impl NameConstraints {
         ))
     }
 
+    /// Whether a domain or any of its subdomains is allowed.
+    pub(crate) fn allows_part_of(&self, domain: &str) -> bool {
+        let (permitted, excluded) = (&self.permitted.dns_domains, &self.excluded.dns_domains);
+        let overlaps = |base: &String| is_within(domain, base) || is_within(base, domain);
+        !excluded.iter().any(|base| is_within(domain, base))
+            && (permitted.is_empty() || permitted.iter().any(overlaps))
+    }
+
     /// Checks every name. `budget` is the number of comparisons that are left, and the error is the reason.
     pub(crate) fn check(&self, names: &AltNames, budget: &mut usize) -> std::result::Result<(), String> {
         let Self { permitted, excluded } = self;

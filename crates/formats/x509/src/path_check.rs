@@ -37,6 +37,15 @@ pub fn check_can_issue(chain: &[&Certificate]) -> Result<()> {
     }
 }
 
+/// Whether a chain that can issue has name constraints that forbid a DNS domain and all its subdomains.
+pub fn forbids_domain(chain: &[&Certificate], domain: &str) -> bool {
+    let check = |ca: &Certificate, _: u32| match ca.extensions.name_constraints.allows_part_of(domain) {
+        true => Ok(()),
+        false => Err(String::new()),
+    };
+    check_can_issue(chain).is_ok() && find_path(chain, check).is_err()
+}
+
 /// Searches for a path whose CAs can all sign, and pass `check` at their depth.
 fn find_path(
     chain: &[&Certificate],

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{Api, TaskError, api::strings};
 use conclave_proto::{messages::ErrorCode, tasks::pki::CaKeyType};
-use conclave_x509::{Certificate, KeyUsage, Name, Subject};
+use conclave_x509::{Certificate, KeyUsage, Name, Subject, forbids_domain};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -20,6 +20,8 @@ const DIRECTORIES_MAX: usize = 16;
 pub(super) struct Authority {
     pub(super) id: String,
     pub(super) has_key: bool,
+    /// Whether any mount has revoked it, or a CA above it.
+    pub(super) is_revoked: bool,
     /// Its certificate, followed by those above it.
     pub(super) chain: Vec<Certificate>,
     /// The end of the chain, if that is a root.
@@ -73,6 +75,7 @@ impl Authority {
         Ok(Some(Self {
             id: id.clone(),
             has_key: has_key(issuer),
+            is_revoked: issuer["chain_revoked"] == true,
             root_certificate: blocks.pop().filter(|_| chain[chain.len() - 1].is_self_issued()),
             chain,
         }))
@@ -158,6 +161,36 @@ impl Authority {
                 mount.path
             ))),
         }
+    }
+
+    /// Fails if this root cannot sign an intermediate, whose key would otherwise be generated in vain.
+    pub(super) fn require_can_sign(&self, mount: &Mount) -> Result<(), TaskError> {
+        if self.is_revoked {
+            return Err(TaskError::conflict(format!(
+                "nothing was changed. The default issuer of {}/ is revoked; replace that root first, or choose another with \
+                 --root-mount",
+                mount.path
+            )));
+        }
+        self.require_key(mount)
+    }
+
+    /// Fails if the chain's name constraints forbid all of a role's domains, and warns if they forbid some.
+    pub(super) fn check_domains(&self, plan: &mut Plan<'_>, domains: &[String]) -> Result<(), TaskError> {
+        let chain: Vec<&Certificate> = self.chain.iter().collect();
+        let mut forbidden = domains.to_vec();
+        forbidden.retain(|domain| forbids_domain(&chain, domain));
+        if forbidden.is_empty() {
+            return Ok(());
+        }
+        let sentence = format!("The CA's name constraints forbid {}", forbidden.join(", "));
+        if forbidden.len() == domains.len() {
+            return Err(TaskError::conflict(format!(
+                "nothing was changed. {sentence}; choose another --domain or --mount"
+            )));
+        }
+        plan.warn(format!("{sentence}, so the role cannot issue those names."));
+        Ok(())
     }
 
     /// Fails if a given setting differs, because a CA cannot be changed.

@@ -43,6 +43,9 @@ fn try_set_up(api: Api, request: PkiRequest) -> BoxFuture<'static, Result<PkiRes
         let (root_mount, mount) = (plan.mount(&settings.root_mount)?, plan.mount(&settings.mount)?);
         let root = Authority::read(&api, &root_mount).await?;
         let issuer = Authority::read(&api, &mount).await?;
+        if let Some(ca) = issuer.as_ref().or(root.as_ref()) {
+            ca.check_domains(&mut plan, &settings.domains)?;
+        }
         let (root_certificate, lifetime_s) = match &issuer {
             Some(issuer) => {
                 let root = root.filter(|root| root.has_signed(issuer));
@@ -109,7 +112,7 @@ async fn create_authorities(
     };
     match root {
         Some(root) => {
-            root.require_key(root_mount)?;
+            root.require_can_sign(root_mount)?;
             // The intermediate's key may be of another type than an existing root's.
             root.check(root_mount, request.root_name.as_deref(), None, request.root_ttl_s)?;
             plan.use_mount(root_mount, intermediate.ttl_s, true);
@@ -159,14 +162,21 @@ fn keep_authorities(
                 mount.path, root_mount.path
             )));
         }
-        None => plan.warn(format!(
-            "{}/ already has a CA, so no root was set up.",
+        None => {}
+    }
+    if issuer.is_revoked {
+        plan.warn(format!(
+            "The CA of {}/ is revoked, so its roles cannot issue until you replace it.",
             mount.path
-        )),
+        ));
     }
     // The mount's limit stays, because it applies to the other roles that have none of their own.
     plan.use_mount(mount, 0, true);
-    plan.keep("intermediate CA", issuer.path(mount));
+    let is_root = issuer.chain[0].is_self_signed();
+    plan.keep(
+        if is_root { "root CA" } else { "intermediate CA" },
+        issuer.path(mount),
+    );
     Ok(())
 }
 

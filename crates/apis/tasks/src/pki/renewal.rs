@@ -36,7 +36,7 @@ pub fn renew(api: Api, request: RenewIssuerRequest) -> BoxFuture<'static, Result
             )));
         };
         let root_path = &root_mount.path;
-        root.require_key(&root_mount)?;
+        root.require_can_sign(&root_mount)?;
         if !root.has_signed(&issuer) {
             plan.warn(format!(
                 "The default issuer of {root_path}/ did not sign the current one of {path}/. Clients must trust its root before they \

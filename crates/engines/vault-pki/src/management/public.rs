@@ -9,6 +9,7 @@ use crate::{
 };
 use axum::handler::Handler;
 use conclave_api::{ApiResponse, AppState};
+use conclave_certificates::ChainCheck;
 use conclave_cluster::model::Action;
 use conclave_vault::{
     call::PublicCall, envelope, error_response, errors::VaultError, routes::RouteSpec, times::format_date,
@@ -17,7 +18,7 @@ use conclave_vault_policy::Operation;
 use conclave_x509::{Certificate, colon_hex, format_time};
 use hyper::StatusCode;
 use serde_json::json;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 const DER_TYPE: &str = "application/pkix-cert";
 const PEM_TYPE: &str = "application/pem-certificate-chain";
@@ -84,7 +85,12 @@ fn chain_pem(issuer: &Issuer) -> String {
 
 async fn list(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let authority = Authority::local(&call.app, &call.address.mounted).await?;
-    let key_info = authority.issuers().map(|issuer| {
+    let chains = ChainCheck::new(&call.app).await?;
+    let (store, mut key_info) = (call.address.mounted.store(), BTreeMap::new());
+    for issuer in authority.issuers() {
+        // Only the second check finds that the mount with a root's key has revoked the root of which this is a copy.
+        let is_chain_revoked = chains.issuer(&store, &issuer.id)?.is_some()
+            || chains.certificate(issuer.certificate.as_der())?.is_some();
         let info = json!({
             "issuer_name": issuer.name,
             "is_default": issuer.is_default(),
@@ -93,10 +99,11 @@ async fn list(call: PublicCall) -> Result<ApiResponse, VaultError> {
             "subject": issuer.certificate.subject.to_string(),
             "not_after": format_time(issuer.certificate.not_after),
             "revoked": issuer.revoked_ms.is_some(),
+            "chain_revoked": is_chain_revoked,
         });
-        (issuer.id.clone(), info)
-    });
-    list_response(&call, key_info.collect())
+        key_info.insert(issuer.id.clone(), info);
+    }
+    list_response(&call, key_info)
 }
 
 async fn default_file(call: PublicCall) -> Result<ApiResponse, VaultError> {

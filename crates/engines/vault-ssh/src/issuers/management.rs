@@ -215,6 +215,10 @@ async fn broken_roles_warning(call: &Call, references: &[String]) -> Option<Stri
         .values()
         .filter(|reference| references.contains(reference))
         .count();
-    let references = references.join(" or ");
-    (count > 0).then(|| format!("roles whose issuer_ref is {references} cannot sign now; there are {count}"))
+    let roles = if count == 1 { "role" } else { "roles" };
+    (count > 0).then(|| {
+        format!(
+            "{count} {roles} cannot sign now; select another default issuer, or change each role's issuer_ref"
+        )
+    })
 }

@@ -127,4 +127,8 @@ async fn an_offline_root_signs_and_renews_an_intermediate() {
     for name in ["old.pem", "new.pem"] {
         openssl(&format!("verify -CAfile root.pem -untrusted {name} {name}"));
     }
+    assert_contains(
+        &fixture.run("pki revoke first.pem --yes"),
+        "revoke it at that CA too",
+    );
 }

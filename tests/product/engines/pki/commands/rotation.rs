@@ -147,3 +147,37 @@ async fn renewals_keep_every_restriction_through_two_root_rotations() {
         86_400
     );
 }
+
+#[tokio::test]
+async fn a_root_that_its_own_mount_revoked_is_in_no_trust_bundle() {
+    let fixture = Fixture::with_ca().await;
+    let root = &fixture.root;
+    fixture.run("pki chain --root --output old.pem");
+    call_at(root, "pki-root/issuer/default/revoke", json!({})).await;
+    for arguments in [
+        "--root",
+        "--root --all-issuers",
+        "--root --all-issuers --mount pki-root",
+    ] {
+        fixture.fail(&format!("pki chain {arguments}"), 5, "the CA is revoked");
+    }
+    assert_contains(&fixture.run("pki chain"), "has a revoked CA");
+    assert!(!fixture.run("pki issuer list").contains("not expired"));
+    let keys = read(root, "keys?list=true").await;
+    fixture.fail("pki renew-issuer", 5, "replace that root first");
+    assert_eq!(read(root, "keys?list=true").await, keys);
+
+    let body = json!({"common_name": "Root 2", "key_type": "ec", "ttl": "80000h"});
+    let new_root = call_at(root, "pki-root/root/rotate/internal", body).await;
+    call_at(
+        root,
+        "pki-root/config/issuers",
+        json!({"default": new_root["issuer_id"]}),
+    )
+    .await;
+    fixture.run("pki renew-issuer");
+    let bundle = fixture.run("pki chain --root --all-issuers");
+    assert_eq!(bundle.matches("BEGIN").count(), 1);
+    assert_ne!(bundle, fixture.read_file("old.pem"));
+    assert_eq!(fixture.run("pki chain --root"), bundle);
+}

@@ -188,12 +188,18 @@ async fn an_issuer_with_a_revoked_chain_is_reported_until_it_is_retired() {
             "in pki/, whose certificate or chain is revoked in pki-root/",
         );
     }
-    assert_contains(&fixture.run("pki issuers"), "default, not expired");
+    assert_contains(&fixture.run("pki issuers"), "default, revoked");
 
     fixture.run("pki renew-issuer");
     assert_eq!(reported().await, ["pki/ pki-root/"]);
     let route = format!("issuer/{}", text(&issuer["issuer_id"]));
-    patch(&fixture.root, &route, json!({"usage": "read-only,crl-signing"})).await;
+    let retirement =
+        format!("api patch pki/{route} usage=read-only,crl-signing,ocsp-signing --namespace root");
+    assert_contains(
+        &format!("{:?}", fixture.output(None, "doctor --json")),
+        &retirement,
+    );
+    fixture.run(&retirement);
     assert_eq!(reported().await, [""; 0]);
 
     call_at(&fixture.root, "other-root/issuer/default/revoke", json!({})).await;
@@ -209,4 +215,27 @@ async fn a_list_of_domains_is_split_and_trimmed() {
         .succeed(&["pki", "setup", "--domain", "a.test, b.test"]);
     let role = read(&fixture.root, "roles/default").await;
     assert_eq!(role["allowed_domains"], json!(["a.test", "b.test"]));
+}
+
+#[tokio::test]
+async fn a_domain_that_the_name_constraints_forbid_is_rejected_and_reported() {
+    let fixture = Fixture::start().await;
+    fixture.run("api write sys/mounts/pki type=pki");
+    let root = json!({"common_name": "Root", "key_type": "ec", "ttl": "700h", "permitted_dns_domains": "team.a.test"});
+    call_at(&fixture.root, "pki/root/generate/internal", root).await;
+    fixture.fail("pki setup --domain b.test", 5, "constraints forbid b.test;");
+    assert_contains(
+        &fixture.run("pki setup --domain a.test,b.test"),
+        "constraints forbid b.test,",
+    );
+    let is_reported =
+        || format!("{:?}", fixture.output(None, "doctor --json")).contains("cannot issue for its domains");
+    assert!(!is_reported());
+    patch(
+        &fixture.root,
+        "roles/default",
+        json!({"allowed_domains": "b.test"}),
+    )
+    .await;
+    assert!(is_reported());
 }
