@@ -85,8 +85,7 @@ export function SsoSetup<T extends SetupStatus>({ protocol, resource, form, chil
           onDone={resource.reload}
           onClose={() => setRemoving(false)}
         >
-          Everyone who used it is logged out. After a new setup they are new people, who are neither disabled nor named
-          in a team.
+          Everyone who used it is logged out. After a new setup they are new people, whom no team names.
         </PlanDialog>
       )}
     </PeopleTabs>

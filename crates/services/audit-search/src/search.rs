@@ -27,7 +27,8 @@ use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 /// Finds an entity by ID, merged ID or name, given its namespace's storage path. Returns its ID and then those of the
-/// entities that were merged into it, or nothing. Entities belong to the Vault API, which this crate cannot depend on.
+/// entities that were merged into it, or nothing. For `user:NAME`, it returns those IDs of the people who have that name and
+/// may have logged in under another. Entities belong to the Vault API, which this crate cannot depend on.
 pub type EntityLookup = dyn Fn(NamespacePath, String, Instant) -> BoxFuture<'static, Result<Vec<String>, OperationError>>
     + Send
     + Sync;
@@ -151,6 +152,12 @@ impl AuditSearch {
         if let Some(text) = selection.identity.as_deref().filter(|text| !text.contains(':')) {
             self.resolve_plain_identity(text, &mut selector, deadline).await?;
         }
+        // An auth mount selects one login, not a person.
+        if let Some(text) = &selection.identity
+            && selector.auth_mounts.is_none()
+        {
+            self.add_other_logins(text, &mut selector, deadline).await?;
+        }
         // A secret such as `database/password` stays an indexed lookup next to a mount `database/` with keys.
         if selector.has_secret_path() {
             let (view, mut is_literal_used) = (self.cluster.view(), false);
@@ -202,6 +209,37 @@ impl AuditSearch {
                 }
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Extends the filter for a user's name to what its holders did with linked logins, and before a rename.
+    async fn add_other_logins(
+        &self,
+        text: &str,
+        selector: &mut Selector,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let user_key = format!("user:{}", text.strip_prefix("user:").unwrap_or(text));
+        let Some(IdentityFilter::Indexed { keys, .. }) = &mut selector.identity else {
+            return Ok(());
+        };
+        if !keys.contains(&user_key) {
+            return Ok(());
+        }
+        let homes = BTreeSet::from_iter(selector.mounts.iter().map(|mount| mount.store.namespace.clone()));
+        let mut entity_keys = Vec::new();
+        for home in homes {
+            let ids = (self.entities)(home, user_key.clone(), deadline).await?;
+            entity_keys.extend(ids.iter().map(|id| format!("{ENTITY}{id}")));
+        }
+        entity_keys.retain(|key| !keys.contains(key));
+        if !entity_keys.is_empty() {
+            selector.notices.push(format!(
+                "the linked logins and former names of everyone who has this name are included: {}",
+                entity_keys.join(", ")
+            ));
+            keys.extend(entity_keys);
         }
         Ok(())
     }

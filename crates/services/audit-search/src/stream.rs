@@ -108,7 +108,9 @@ impl EntrySelector for StreamSelector {
             || selection.auth_mount.is_some()
             || selection.secret.as_ref().is_some_and(|text| text.contains('/'));
         let names_entity = selection.identity.as_ref().is_some_and(|text| {
-            text.starts_with(ENTITY) || !text.contains(':') && !self.selector.has_accessor()
+            text.starts_with(ENTITY)
+                || text.starts_with("user:")
+                || !text.contains(':') && !self.selector.has_accessor()
         });
         // The detail of a registry change starts with the kind of its record.
         let is_about = |kind: &str| {

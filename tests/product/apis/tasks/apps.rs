@@ -404,6 +404,17 @@ async fn ci_roles_are_bound_to_the_audience_repository_branch_and_event() {
             "{entities:?}"
         );
 
+        let mut expected = result["app"]["login"].clone();
+        for (options, field, value) in [
+            ("--audience own".to_owned(), "audience", "own"),
+            ("--branch release".to_owned(), "branch", "release"),
+            (format!("--{platform} acme/shop --branch next"), "branch", "next"),
+        ] {
+            expected[field] = json!(value);
+            let updated = fixture.json(&format!("app update {platform} {options}")).await;
+            assert_eq!(updated["app"]["login"], expected, "{options}");
+        }
+
         let change = format!("app change {platform} --{platform} acme/shop --environment production");
         assert_contains(&fixture.run(&change).await, "Prefer --repository-id");
         let (environment, protected) = (("environment", "production"), ("environment_protected", "true"));

@@ -10,6 +10,7 @@ async fn members_are_as_shown_and_can_always_be_removed() {
     let issuer = Issuer::set_up(&fixture).await;
     groups_keep_their_providers(&fixture, &issuer).await;
     named_members_are_followed(&fixture, &issuer).await;
+    a_former_name_removes_no_namesake(&fixture, &issuer).await;
     edits_block_no_removal(&fixture, &issuer).await;
     certificates_are_listed(&fixture, &issuer).await;
     edits_block_no_removal_of_administrators(&fixture, &issuer).await;
@@ -129,6 +130,55 @@ async fn named_members_are_followed(fixture: &Fixture, issuer: &Issuer) {
             ))
             .await;
     }
+}
+
+async fn a_former_name_removes_no_namesake(fixture: &Fixture, issuer: &Issuer) {
+    let viv = issuer.log_in(fixture, "viv", &[]).await;
+    fixture
+        .run("team create fin --read shared/ --user viv@example.org")
+        .await;
+    issuer
+        .log_in_with(fixture, json!({"sub": "id-viv", "email": "smith@example.org"}))
+        .await;
+    let hire = issuer
+        .log_in_with(fixture, json!({"sub": "id-hire", "email": "viv@example.org"}))
+        .await;
+    let (removal, hire_id) = (
+        "team update fin --remove-user viv@example.org",
+        entity_id(&hire).await,
+    );
+    fixture.fail(removal, 5, &hire_id).await;
+    fixture
+        .fail(&format!("{removal} --if-exists"), 5, "former name")
+        .await;
+    assert_eq!(readable(&viv).await, ["shared/key"]);
+    fixture
+        .run("team update fin --remove-user smith@example.org")
+        .await;
+    assert!(readable(&viv).await.is_empty());
+
+    fixture.run("team update fin --user auth/oidc/id-hire").await;
+    assert_eq!(readable(&hire).await, ["shared/key"]);
+    fixture.run("team delete fin --yes").await;
+}
+
+#[tokio::test]
+async fn offboarded_people_stay_locked_out_of_a_new_setup() {
+    let fixture = Fixture::start().await;
+    let issuer = Issuer::set_up(&fixture).await;
+    issuer.log_in(&fixture, "ada", &[]).await;
+    fixture.run("user offboard ada@example.org --yes").await;
+    assert_contains(
+        &fixture.run("sso delete --yes").await,
+        "teams must name them again",
+    );
+    let setup = fixture
+        .task(&fixture.root, "sso/setup", &issuer.setup_request())
+        .await;
+    assert_contains(&setup.expect(200).json().to_string(), "stay locked out");
+    let claims = json!({"sub": "id-ada", "email": "ada@example.org"});
+    assert_ne!(issuer.try_login(&fixture, "auth/oidc", claims).await.status, 200);
+    issuer.log_in(&fixture, "bob", &[]).await;
 }
 
 async fn edits_block_no_removal(fixture: &Fixture, issuer: &Issuer) {

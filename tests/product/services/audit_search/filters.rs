@@ -257,6 +257,12 @@ async fn people_are_found_by_user_entity_accessor_and_auth_mount() {
         assert_eq!(merged.paths(), ["secret/ada", "secret/bot"]);
         merged.assert_notice("was merged with");
     }
+    for name in ["user:ada", "user:bot", "ada"] {
+        let linked = reads(&cluster, json!({ "identity": name })).await;
+        assert_eq!(linked.paths(), ["secret/ada", "secret/bot"], "{name}");
+    }
+    let one_login = reads(&cluster, json!({"identity": "user:ada", "auth_mount": "people"})).await;
+    assert_eq!(one_login.paths(), ["secret/ada"]);
 }
 
 #[tokio::test]

@@ -3,15 +3,19 @@
 use super::{
     Running, details,
     inquiry::{AuthMount, Inquiry, parse},
+    links,
     memberships::DatedMembership,
     step,
 };
 use crate::{Api, TaskError, permissions::Permissions};
-use conclave_proto::tasks::{
-    Step, StepOutcome,
-    people::{
-        ListedPerson, LoginMetadata, Person, PersonLogin, PersonRequest, SearchPage, SearchRequest,
-        is_record_name,
+use conclave_proto::{
+    messages::ErrorCode,
+    tasks::{
+        Step, StepOutcome,
+        people::{
+            ListedPerson, LoginMetadata, Person, PersonLogin, PersonRequest, SearchPage, SearchRequest,
+            is_record_name,
+        },
     },
 };
 use conclave_vault_client::objects::{Alias, Entity};
@@ -482,6 +486,9 @@ async fn load_if_id(inquiry: &Inquiry, text: &str) -> Result<Option<Account>, Ta
 
 /// Everyone whom a name can mean. A person who calls themselves `user:ada` is Ada's namesake, and so cannot take her place.
 async fn called(inquiry: &Inquiry, name: &str) -> Result<Candidates, TaskError> {
+    if name.starts_with("auth/") {
+        return owner_of_login(inquiry, name).await;
+    }
     let bare_name = Person::bare_name(name);
     let mut names = vec![name.to_owned(), bare_name.to_owned()];
     names.dedup();
@@ -497,6 +504,19 @@ async fn called(inquiry: &Inquiry, name: &str) -> Result<Candidates, TaskError> 
         });
     }
     Ok(candidates)
+}
+
+/// The person with the login `auth/MOUNT/NAME`. Except for a userpass user, nobody has one before its first use.
+async fn owner_of_login(inquiry: &Inquiry, path: &str) -> Result<Candidates, TaskError> {
+    let mut people = match links::account_at(inquiry, path).await {
+        Err(error) if error.code == ErrorCode::NotFound => Vec::new(),
+        account => vec![account?.person],
+    };
+    people.retain(|person| person.has_entity() || person.logins.iter().any(|login| login.method == USERPASS));
+    Ok(Candidates {
+        people,
+        is_complete: true,
+    })
 }
 
 /// The entities and users of `api`'s namespace that have one of these names, in any case, and the entities with a name

@@ -298,7 +298,7 @@ impl Linking {
 }
 
 /// The owner of the login `auth/MOUNT/NAME`. It has no entity before its first use.
-async fn account_at(inquiry: &Inquiry, path: &str) -> Result<Account, TaskError> {
+pub(super) async fn account_at(inquiry: &Inquiry, path: &str) -> Result<Account, TaskError> {
     let (api, mounts) = (&inquiry.api, inquiry.auth_mounts(inquiry.api.namespace()).await?);
     let missing = || {
         TaskError::not_found(format!(

@@ -138,7 +138,8 @@ pub(super) async fn remaining(
     }
     let advice = match own_login {
         Some(login) if mount.method == LDAP => {
-            Some(directory_advice(inquiry, &api, mount, account.user_name(login)).await?)
+            let follows_renames = account.provider_ids.iter().any(|id| id.starts_with(&format!("{}/", mount.accessor)));
+            Some(directory_advice(inquiry, &api, mount, account.user_name(login), follows_renames).await?)
         }
         Some(_) => Some(
             "Only GitHub can end their account. Remove them from the organization, or they can log in again with another \
@@ -164,9 +165,16 @@ async fn directory_advice(
     api: &Api,
     mount: &AuthMount,
     name: &str,
+    follows_renames: bool,
 ) -> Result<String, TaskError> {
     let subject = format!("Whether the directory of {} still has their account", mount.path);
     let state = match inquiry.tolerate(&subject, check::find_user(api, &mount.path, name).await)? {
+        Some(None) if follows_renames => {
+            return Ok(format!(
+                "The directory no longer has {name}. If the account was only renamed, it stays locked out here, but disable it \
+                 in the directory too."
+            ));
+        }
         Some(None) => {
             return Ok(format!(
                 "The directory no longer has {name}. If the account was only renamed, it can log in as a new person."

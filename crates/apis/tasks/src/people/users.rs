@@ -296,8 +296,15 @@ async fn plan_removal(
                 &format!("identity/entity-alias/id/{alias_id}"),
                 StepOutcome::Deleted,
             ));
+            let reason = if account.person.logins.len() > 1 {
+                "has another login"
+            } else if account.person.certificate_principals.is_empty() {
+                "is in a team or group"
+            } else {
+                "has a linked certificate"
+            };
             warnings.push(format!(
-                "The entity {id} remains, because it has another login or is in a group."
+                "The entity {id} remains, because it {reason}; `conclave user show {id}` has the details."
             ));
         }
         warnings.push(format!(

@@ -265,6 +265,10 @@ impl Plan {
             changes
                 .remaining
                 .retain(|clause| !clause.contains(&format!(" auth/{auth_path}/")));
+            self.warn(format!(
+                "everyone who logged in at auth/{auth_path}/ is a new person after a new setup, so teams must name them again. \
+                 Offboarded people stay locked out only if that setup comes while the auth method can still be restored"
+            ));
             let path = format!("sys/auth/{auth_path}");
             self.permissions.require(&path, &["delete", "sudo"]);
             changes.objects.push(Change::Delete("auth method", path));

@@ -3,6 +3,7 @@
 
 mod administrators;
 pub mod ldap;
+mod offboarded;
 mod settings;
 mod test_login;
 
@@ -133,7 +134,13 @@ async fn write(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     for warning in stored.warnings(&mount) {
         plan.warn(warning);
     }
+    let is_new = !mount.exists || plan.phase() == Some(Phase::Adding);
     let mut applied = administrators.apply(api, plan, stored, objects).await?;
+    if is_new {
+        offboarded::lock_out(api, &mount, &mut applied.report)
+            .boxed()
+            .await;
+    }
     administrators::add_current_names(api, &SetupName::sso(), &mut applied.settings.settings.admin_users)
         .await;
     Ok(SsoResult {

@@ -65,7 +65,19 @@ pub(super) async fn wanted(
                     "the team has groups of several providers; name that of the new group with --auth-mount",
                 ));
             }
-            (None, None) => default_path(api, plan, mounts).await?,
+            (None, None) => {
+                let path = default_path(api, plan, mounts).await?;
+                if mounts
+                    .matching(|kind| kind == AuthKind::Oidc || kind.has_mappings())
+                    .len()
+                    > 1
+                {
+                    plan.warn(format!(
+                        "the groups are those of auth/{path}/; --auth-mount selects another provider"
+                    ));
+                }
+                path
+            }
         };
         groups.extend(new_names.into_iter().map(|name| ProviderGroup {
             name,

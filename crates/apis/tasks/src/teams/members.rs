@@ -178,9 +178,12 @@ fn parse_end(api: &Api, text: &str) -> Result<Option<String>, TaskError> {
     Err(input::rejection("end date", text, reason))
 }
 
-/// The name in `user:NAME`, `entity:NAME` or `ACCESSOR/NAME`.
+/// The name in `user:NAME`, `entity:NAME`, `ACCESSOR/NAME` or `auth/MOUNT/NAME`.
 fn readable_part(text: &str) -> &str {
-    let user = Person::id_in(text).and_then(|id| id.split_once('/'));
+    let user = match text.strip_prefix("auth/") {
+        Some(login) => login.rsplit_once('/'),
+        None => Person::id_in(text).and_then(|id| id.split_once('/')),
+    };
     user.map_or(Person::bare_name(text), |(_, name)| name)
 }
 

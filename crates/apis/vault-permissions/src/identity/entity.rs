@@ -23,6 +23,8 @@ use zeroize::Zeroizing;
 
 /// The registry directory of entities and their index records.
 pub(super) const DIRECTORY: &str = "identity";
+/// How many people with one name a search of the audit log follows.
+const NAMESAKES_MAX: usize = 100;
 
 /// A user or application, across all auth methods. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -340,6 +342,8 @@ pub async fn find(
 
 /// The IDs under which the audit log knows an entity: its own, then those that were merged into it. `text` is any of
 /// them, or its name. Empty if there is no such entity in this node's applied state.
+///
+/// For `user:NAME`, it returns those IDs of everyone who has that name and may have logged in under another.
 pub async fn audited_ids(
     operations: Arc<Operations>,
     home: NamespacePath,
@@ -362,7 +366,26 @@ pub async fn audited_ids(
             return Ok([&entity.id].into_iter().chain(&entity.merged).cloned().collect());
         }
     }
-    Ok(Vec::new())
+    let Some(name) = text.strip_prefix("user:") else {
+        return Ok(Vec::new());
+    };
+    let key = SharedKey::VerifiedName(name).text();
+    let paths = registry
+        .names_with_key::<Entity>(&home, &key, NAMESAKES_MAX, deadline)
+        .await?;
+    let mut ids = Vec::new();
+    for path in paths {
+        let lookup = registry.lookup::<Entity>(&home, &path, deadline).await?;
+        if let Some(entity) = lookup.record {
+            // Only a provider renames an account.
+            let has_one_name = entity.merged.is_empty()
+                && matches!(&entity.aliases[..], [alias] if alias.mount_accessor.starts_with("auth_userpass_"));
+            if !has_one_name {
+                ids.extend([&entity.id].into_iter().chain(&entity.merged).cloned());
+            }
+        }
+    }
+    Ok(ids)
 }
 
 /// Like [`find`], within a change.

@@ -195,7 +195,7 @@ async fn delete(mount: &Mount<'_>, name: &str, command: &DeleteArgs, format: For
             .on_missing(mount.missing_object(KIND, name), format);
     };
     command.confirmation.require(&format!(
-        "Delete the client {name}? Nobody can sign in to it afterwards."
+        "Delete the client {name}? Nobody can sign in to it afterwards, but the application's own sessions do not end."
     ))?;
     mount
         .session

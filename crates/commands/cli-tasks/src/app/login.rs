@@ -3,7 +3,7 @@
 use crate::input_files::{read_ca, read_secret};
 use clap::{ArgGroup, Args};
 use conclave_cli_io::CliError;
-use conclave_proto::tasks::apps::{AppLogin, AwsLogin, CiLogin, LoginProvider};
+use conclave_proto::tasks::apps::{AppLogin, AppSettings, AwsLogin, CiLogin, LoginProvider};
 use std::path::PathBuf;
 
 // No doc comment: clap would make it the description of a command.
@@ -85,7 +85,7 @@ pub(super) struct LoginArgs {
 impl LoginArgs {
     /// The login that the options describe. `None` if they name no platform.
     pub(super) fn login(&self) -> Result<Option<AppLogin>, CliError> {
-        self.reject_unused()?;
+        self.reject_unused(None)?;
         let ci_login = |repository: &String| CiLogin {
             repository: repository.clone(),
             repository_id: self.repository_id.clone(),
@@ -114,6 +114,71 @@ impl LoginArgs {
             .or(self.approle.then_some(AppLogin::Approle {})))
     }
 
+    /// The login after an update. It keeps the bindings that the options do not name, because a lost one admits more callers.
+    pub(super) fn updated(&self, settings: &AppSettings) -> Result<AppLogin, CliError> {
+        // Another auth method has another issuer, at which an ID means another repository.
+        let is_same_mount = self
+            .auth_path
+            .as_ref()
+            .is_none_or(|path| path.trim_matches('/').trim_start_matches("auth/") == settings.auth_path);
+        let old = &settings.login;
+        if !is_same_mount {
+            return Ok(self.login()?.unwrap_or_else(|| old.clone()));
+        }
+        let names_platform = self.kubernetes.is_some()
+            || self.github.is_some()
+            || self.gitlab.is_some()
+            || self.aws.is_some()
+            || self.approle;
+        let mut login = if names_platform {
+            self.login()?.unwrap_or_else(|| old.clone())
+        } else {
+            self.reject_unused(Some(old))?;
+            old.clone()
+        };
+        match (&mut login, old) {
+            (AppLogin::Github(ci), AppLogin::Github(old)) | (AppLogin::Gitlab(ci), AppLogin::Gitlab(old)) => {
+                self.update_ci(ci, old);
+            }
+            (AppLogin::Kubernetes { audience, .. }, AppLogin::Kubernetes { audience: old, .. }) => {
+                *audience = self.audience.as_ref().or(old.as_ref()).cloned();
+            }
+            _ => {}
+        }
+        Ok(login)
+    }
+
+    /// `ci` is a copy of `old`, unless the options name a repository.
+    fn update_ci(&self, ci: &mut CiLogin, old: &CiLogin) {
+        ci.audience = self.audience.as_ref().or(old.audience.as_ref()).cloned();
+        if !ci.repository.eq_ignore_ascii_case(&old.repository) {
+            return;
+        }
+        ci.repository_id = self
+            .repository_id
+            .as_ref()
+            .or(old.repository_id.as_ref())
+            .cloned();
+        ci.events.clone_from(if self.event.is_empty() {
+            &old.events
+        } else {
+            &self.event
+        });
+        (ci.branch, ci.environment, ci.any_branch) = match (&self.branch, &self.environment) {
+            (None, None) if self.any_branch => (None, None, true),
+            (None, None) => (old.branch.clone(), old.environment.clone(), old.any_branch),
+            (branch, environment) => (
+                branch.as_ref().or(ci.branch.as_ref()).cloned(),
+                environment.as_ref().or(ci.environment.as_ref()).cloned(),
+                false,
+            ),
+        };
+    }
+
+    pub(super) fn names_aws(&self) -> bool {
+        self.aws.is_some()
+    }
+
     pub(super) fn provider(&self) -> Result<LoginProvider, CliError> {
         let (ca_file, token_file) = (
             self.issuer_ca.as_ref().or(self.kubernetes_ca.as_ref()),
@@ -140,12 +205,18 @@ impl LoginArgs {
         })
     }
 
-    fn reject_unused(&self) -> Result<(), CliError> {
+    /// `kept` is the login that the options change, if they name no platform.
+    fn reject_unused(&self, kept: Option<&AppLogin>) -> Result<(), CliError> {
         let ci = (
-            self.github.is_some() || self.gitlab.is_some(),
+            self.github.is_some()
+                || self.gitlab.is_some()
+                || matches!(kept, Some(AppLogin::Github(_) | AppLogin::Gitlab(_))),
             "--github or --gitlab",
         );
-        let kubernetes = (self.kubernetes.is_some(), "--kubernetes");
+        let kubernetes = (
+            self.kubernetes.is_some() || matches!(kept, Some(AppLogin::Kubernetes { .. })),
+            "--kubernetes",
+        );
         let aws = (self.aws.is_some(), "--aws");
         let either = (ci.0 || kubernetes.0, "--kubernetes, --github or --gitlab");
         for (option, is_given, (applies, platforms)) in [
@@ -205,6 +276,29 @@ pub(super) fn describe(login: &AppLogin) -> String {
         AppLogin::Aws(aws) => format!("AWS {}", aws.principal_arn),
         AppLogin::Approle {} => "AppRole".to_owned(),
     }
+}
+
+/// A warning for each binding of a CI login that its successor lacks.
+pub(super) fn lost_bindings(old: &AppLogin, new: &AppLogin) -> Vec<String> {
+    let (AppLogin::Github(old) | AppLogin::Gitlab(old), AppLogin::Github(new) | AppLogin::Gitlab(new)) =
+        (old, new)
+    else {
+        return Vec::new();
+    };
+    [
+        ("repository ID", &old.repository_id, &new.repository_id),
+        ("branch", &old.branch, &new.branch),
+        ("environment", &old.environment, &new.environment),
+    ]
+    .into_iter()
+    .filter(|(_, _, new)| new.is_none())
+    .filter_map(|(noun, old, _)| {
+        Some(format!(
+            "the new login does not require the {noun} {}",
+            old.as_ref()?
+        ))
+    })
+    .collect()
 }
 
 pub(super) fn audience(login: &AppLogin) -> Option<String> {

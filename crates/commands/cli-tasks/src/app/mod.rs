@@ -63,7 +63,10 @@ enum AppCommand {
         #[command(flatten)]
         options: AppOptions,
     },
-    /// Add or take away an application's access, or replace its login
+    /// Add or take away an application's access, or change its login
+    ///
+    /// A login option such as --branch changes only that setting. With --github or --gitlab, --branch and --environment
+    /// replace each other, and another repository keeps only the audience.
     #[command(mut_arg("if_exists", |argument| argument.help("Succeed if a prefix to revoke is already absent")))]
     Update {
         #[command(flatten)]
@@ -264,7 +267,6 @@ impl AppCommand {
 
 impl AppChange {
     async fn run(&self, session: &VaultSession, on_absent: OnAbsent, format: Format) -> Result<(), CliError> {
-        let new_login = self.options.login.login()?;
         let name = roles::require_app_name(session, &self.options.name).await?;
         let (app, names) = (find(session, name).await?.app, PrefixNames::of(session).await);
         let access = self.access.apply(
@@ -277,7 +279,16 @@ impl AppChange {
         self.access
             .check_policies(session, &names, &app.settings.access, &app.settings.grants)
             .await?;
-        let login = new_login.unwrap_or_else(|| app.settings.login.clone());
+        let (login_options, old_login) = (&self.options.login, &app.settings.login);
+        // The released `app change` replaces a login as a whole.
+        let login = if on_absent == OnAbsent::SucceedIfRepeated {
+            login_options.login()?.unwrap_or_else(|| old_login.clone())
+        } else {
+            login_options.updated(&app.settings)?
+        };
+        for warning in login::lost_bindings(old_login, &login) {
+            format.warn(&warning);
+        }
         self.options
             .write(session, &names, access, login, Some((self, &app)), format)
             .await
@@ -329,9 +340,7 @@ impl AppOptions {
             grants,
             login,
             own_entity: update.is_some_and(|(change, _)| change.own_entity),
-            rebind: existing.is_some()
-                && !names.is_old_node
-                && matches!(self.login.login()?, Some(AppLogin::Aws(_))),
+            rebind: existing.is_some() && !names.is_old_node && self.login.names_aws(),
             auth_path: self.login.auth_path.clone(),
             provider: self.login.provider()?,
             addresses: snippet_addresses(session).await?,
@@ -362,7 +371,10 @@ impl AppOptions {
             match result.secret_id.take() {
                 Some(new) => {
                     file.write(&new, &request.name)?;
-                    secret_id = Some(format!("written to {}", path.display()));
+                    secret_id = Some(format!(
+                        "written to {}. It is a password, so let only the application read it",
+                        path.display()
+                    ));
                     secret_id::name_file_in(&mut result.details.snippets, path);
                 }
                 None => format.warn(&format!(

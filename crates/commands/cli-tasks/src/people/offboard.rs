@@ -99,7 +99,11 @@ impl Offboard {
     }
 
     fn confirm(&self, session: &VaultSession, plan: &mut OffboardResult) -> Result<(), CliError> {
-        let question = format!("Offboard {} ({})?", one_line(&plan.person.name), plan.person.id);
+        let question = format!(
+            "Offboard {} ({})? An application that uses a token of theirs, or a child of one, stops working.",
+            one_line(&plan.person.name),
+            plan.person.id
+        );
         if !io::stdin().is_terminal() {
             return Err(CliError::Usage(format!(
                 "{question} Standard input is not a terminal, so add --yes to confirm. --dry-run shows the plan."

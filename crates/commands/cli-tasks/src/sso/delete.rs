@@ -42,8 +42,8 @@ impl Deletion {
             )
             .await;
             self.confirmation.require(&format!(
-                "Delete {noun}? Everyone who used it is logged out. After a new setup they are new people, who are neither \
-                 disabled nor named in a team."
+                "Delete {noun}? Everyone who used it is logged out. After a new setup they are new people, whom no team \
+                 names."
             ))?;
         }
         // A setup that cannot be shown must still be deletable.

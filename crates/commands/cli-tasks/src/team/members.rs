@@ -169,8 +169,10 @@ async fn entity_ids(
 ) -> Result<Option<Vec<String>>, CliError> {
     let called = |name: &str| -> Vec<String> {
         let is_named = |user: &&TeamUser| {
-            let mut names = vec![user.name.clone(), user.id.clone()];
-            names.extend(user.current_name.clone());
+            let names = [
+                user.current_name.as_ref().unwrap_or(&user.name).clone(),
+                user.id.clone(),
+            ];
             contains(&names, name) || name.contains(&format!(" ({})", user.id))
         };
         users
@@ -189,11 +191,30 @@ async fn entity_ids(
     {
         return Ok(Some(vec![user.id.clone()]));
     }
-    Ok(match find_people(session, name).await? {
+    let bare_name = Person::bare_name(name);
+    let holder_ids: Option<Vec<String>> = match find_people(session, name).await? {
         Some(people) => Some(people.into_iter().map(|person| person.id).collect()),
         // Without the permission to search, the team's own names are all that is known.
-        None => Some(called(Person::bare_name(name))).filter(|ids| !ids.is_empty()),
-    })
+        None => Some(called(bare_name)).filter(|ids| !ids.is_empty()),
+    };
+    let renamed_ids: Vec<String> = users
+        .iter()
+        .filter(|user| user.current_name.is_some() && user.name.to_lowercase() == bare_name.to_lowercase())
+        .map(|user| user.id.clone())
+        .collect();
+    if renamed_ids.is_empty() {
+        return Ok(holder_ids);
+    }
+    // The name under which a member was added may have passed to someone else.
+    let holders = match holder_ids {
+        Some(ids) if ids.iter().all(|id| renamed_ids.contains(id)) => return Ok(Some(renamed_ids)),
+        Some(ids) => format!("now names {}", ids.join(", ")),
+        None => "you may not look up who has it now".to_owned(),
+    };
+    Err(CliError::Invalid(format!(
+        "{name} is a former name of the member {}, and {holders}; nothing was changed. Give the ID",
+        renamed_ids.join(", ")
+    )))
 }
 
 /// The external groups that a name can mean, which outlast their removal from a team. `None` if that is unknown.

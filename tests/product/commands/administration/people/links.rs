@@ -70,6 +70,9 @@ async fn linked_logins_share_access_and_are_offboarded_together() {
         &["Secrets to rotate: none\n"],
     );
 
+    assert_eq!(cli.json("user show auth/second/ada")["person"]["id"], second_id);
+    cli.expect("user show auth/second/nobody", 3, &["no one is called"]);
+
     let link = format!("user link {id} auth/second/ada");
     cli.with_token(second.token())
         .expect(&format!("{link} --yes"), 4, &[]);

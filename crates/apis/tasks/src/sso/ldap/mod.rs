@@ -13,6 +13,7 @@ use crate::{
         auth_mounts::{AuthMount, AuthMounts},
         objects::OwnedObject,
         plan::{AuthRemoval, Plan},
+        record::Phase,
         status,
     },
 };
@@ -95,8 +96,14 @@ async fn write(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, T
             mount.path
         ));
     }
+    let is_new = !mount.exists || plan.phase() == Some(Phase::Adding);
     let applied = administrators.apply(api, plan, settings, objects).await?;
     let (mut report, mut settings, status) = (applied.report, applied.settings, applied.status);
+    if is_new {
+        super::offboarded::lock_out(api, &mount, &mut report)
+            .boxed()
+            .await;
+    }
     administrators::add_current_names(api, &SetupName::ldap(), &mut settings.admin_users).await;
     if !was_tried {
         check_directory(api, &mount, &mut report).await?;

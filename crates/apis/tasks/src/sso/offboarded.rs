@@ -1,0 +1,90 @@
+//! Keeps offboarded people locked out when single sign-on is deleted and set up again.
+//!
+//! A first login at the new auth method would create an enabled entity. So each disabled entity gets its former login there.
+//! The provider may be another one, at which that name is a stranger's. That must gain nothing, so enabled entities get none.
+
+use crate::{
+    Api, TaskError, people,
+    permissions::Permissions,
+    setup::auth_mounts::{AuthMount, AuthMounts},
+};
+use conclave_proto::tasks::{
+    TaskReport,
+    people::{Person, SearchRequest},
+};
+use serde_json::json;
+
+/// Locks them out of a new auth method. The setup is complete by then, so a failure is a warning.
+pub(super) async fn lock_out(api: &Api, mount: &AuthMount, report: &mut TaskReport) {
+    if !report.dry_run
+        && let Err(error) = add_logins(api, mount, &mut report.warnings).await
+    {
+        report.warnings.push(format!(
+            "people who were offboarded at an earlier auth method may be able to log in at auth/{}/: {}",
+            mount.path, error.message
+        ));
+    }
+}
+
+async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) -> Result<(), TaskError> {
+    let mut offboarded = disabled_people(api).await?;
+    offboarded.retain(|person| {
+        person.logins.iter().any(|login| login.mount.is_empty()) || person.logins.is_empty()
+    });
+    if offboarded.is_empty() {
+        return Ok(());
+    }
+    // The plan has only a placeholder for the accessor.
+    let mounts = AuthMounts::read(api, &mut Permissions::default()).await?;
+    let missing = || TaskError::not_found("the auth method could not be read");
+    let mount = mounts.get(&mount.path).ok_or_else(missing)?;
+    let accessor_prefix = format!("auth_{}_", mount.kind);
+    let (mut locked_names, mut unknown_names) = (Vec::new(), Vec::new());
+    for person in offboarded {
+        let logins = &person.logins;
+        if logins.iter().any(|login| login.accessor == mount.accessor) {
+            continue;
+        }
+        let former_login = logins
+            .iter()
+            .rfind(|login| login.mount.is_empty() && login.accessor.starts_with(&accessor_prefix));
+        if let Some(login) = former_login {
+            let alias =
+                json!({ "name": login.name, "mount_accessor": mount.accessor, "canonical_id": person.id });
+            api.write("identity/entity-alias", &alias).await?;
+            locked_names.push(person.name);
+        } else if logins.is_empty() {
+            unknown_names.push(person.name);
+        }
+    }
+    if !locked_names.is_empty() {
+        warnings.push(format!(
+            "these offboarded people stay locked out under their former login names: {}. If this is another provider, at which \
+             such a name is someone else's, run `conclave user unlink`",
+            locked_names.join(", ")
+        ));
+    }
+    if !unknown_names.is_empty() {
+        warnings.push(format!(
+            "the logins of these offboarded people are unknown, so only the provider can keep them out: {}",
+            unknown_names.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+async fn disabled_people(api: &Api) -> Result<Vec<Person>, TaskError> {
+    let (mut request, mut disabled) = (SearchRequest::default(), Vec::new());
+    loop {
+        let page = people::list(api.clone(), request.clone()).await?;
+        if let Some(reason) = page.unknown.into_iter().next() {
+            return Err(TaskError::conflict(reason));
+        }
+        let listed = page.items.into_iter().map(|item| item.person);
+        disabled.extend(listed.filter(|person| person.is_disabled));
+        request.after = page.next;
+        if request.after.is_none() {
+            return Ok(disabled);
+        }
+    }
+}
