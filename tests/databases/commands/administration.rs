@@ -27,6 +27,8 @@ async fn roles_and_leases_are_managed_from_the_command_line() {
         "no database mount",
     );
     assert_fails(cli("database role remove missing --yes"), 3, "no role");
+    assert_fails(cli("database users typo"), 0, "there is no connection");
+    assert_fails(cli("database leftovers typo"), 3, "there is no connection");
     assert_eq!(printed(cli("database connection list")).trim(), "pg");
     assert!(printed(cli("database connection show pg")).contains("postgresql-database-plugin"));
 
@@ -121,7 +123,11 @@ async fn roles_and_leases_are_managed_from_the_command_line() {
     ));
     let first = printed_json(cli("database credentials database/static-creds/shop"));
     printed(cli("database connection rotate pg --yes"));
-    printed(cli("database static-role rotate shop"));
+    assert_fails(
+        cli("database static-role rotate shop"),
+        0,
+        "Open sessions stay open",
+    );
     let second = printed_json(cli("database credentials shop --static"));
     assert_ne!(first["password"], second["password"]);
     assert!(fixture.postgres.accepts("shop", text(&second["password"])).await);

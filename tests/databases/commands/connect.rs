@@ -353,7 +353,13 @@ async fn migrations_leave_one_owner(cluster: &TestCluster, root: &Vault, postgre
     );
 
     assert_fails(run("old", " --as-owner true"), 5, "--update");
-    printed(run("old", " --as-owner true --update"));
+    let handover = printed_json(run("old", " --as-owner true --update"));
+    assert!(
+        handover["warnings"]
+            .to_string()
+            .contains("Restart the applications"),
+        "{handover}"
+    );
     assert_eq!(outcomes(&printed_json(run("old", ""))), ["unchanged"; 4]);
     assert!(may(&old_writer, "INSERT INTO carts DEFAULT VALUES;").await);
     let owners = "SELECT DISTINCT tableowner FROM pg_tables WHERE schemaname = 'public';";

@@ -20,6 +20,48 @@ async fn no_rotation_gives_up_a_login_that_works() {
     check_new_host(&mut fixture).await;
 }
 
+#[tokio::test]
+async fn a_failover_revives_no_leaked_password_while_the_old_primary_is_down() {
+    let Some(mut fixture) = Fixture::start().await else {
+        return;
+    };
+    fixture.postgres.create_user("green", FIRST_PASSWORD).await;
+    create_role(&fixture, "blue", json!({"alternate_username": "green"})).await;
+    let leaked = [
+        Login::read(&fixture, "blue").await,
+        rotate(&fixture, "blue").await,
+    ];
+    let replica = fixture.postgres.start_replica().await;
+    let hosts = format!("{},{}", fixture.postgres.address(), replica.address());
+    let url = [
+        "postgresql://{{username}}:{{password}}@",
+        &hosts,
+        "/app?sslmode=disable",
+    ]
+    .concat();
+    fixture
+        .write("database/config/pg", json!({"connection_url": url}))
+        .await;
+    replica.stop_replication().await;
+    for _ in 0..2 {
+        rotate(&fixture, "blue").await;
+        fixture.write("database/rotate-root/pg", json!({})).await;
+    }
+    fixture.postgres.stop().await;
+    replica.promote().await;
+    fixture.postgres = replica;
+    assert_connects(&fixture, "pg").await;
+    for login in leaked {
+        eventually("the leaked password is refused", TIMEOUT, async || {
+            (!login.works(&fixture).await)
+                .then_some(())
+                .ok_or(login.username.clone())
+        })
+        .await;
+    }
+    verified_login(&fixture, "blue").await;
+}
+
 /// Reads a role until its password is verified. That password must log in.
 async fn verified_login(fixture: &Fixture, role: &str) -> Login {
     let login = eventually("the password is verified", TIMEOUT, async || {

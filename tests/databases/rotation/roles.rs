@@ -250,7 +250,9 @@ async fn check_rejections(fixture: &Fixture) {
     fixture
         .write("database/config/same-server", second_connection)
         .await;
+    let leased = fixture.issue("reader").await;
     for (fields, status, text) in [
+        (json!({"username": leased.username}), 400, "belongs to a lease"),
         (json!({"username": ADMIN_USER}), 400, "use rotate-root"),
         (json!({"username": "app"}), 400, "already manages this account"),
         (
@@ -378,13 +380,27 @@ async fn passwords_are_rotated_at_the_other_databases() {
         let Some(server) = DatabaseServer::start(kind).await else {
             continue;
         };
-        let fixture = Fixture::with(cluster, server).await;
+        let mut fixture = Fixture::with(cluster, server).await;
         create_role(&fixture, "app", json!({})).await;
         let first = Login::read(&fixture, "app").await;
+        let leased = fixture.issue("reader").await;
         fixture.write("database/rotate-root/pg", json!({})).await;
         let second = rotate(&fixture, "app").await;
         assert!(second.works(&fixture).await && !first.works(&fixture).await);
+        fixture
+            .write(
+                "sys/leases/revoke",
+                json!({"lease_id": leased.lease_id, "sync": true}),
+            )
+            .await;
         if matches!(kind, DatabaseKind::Valkey) {
+            // The root rotation has saved the leased user and the first password. The pause prevents a repair.
+            fixture.cluster.succeed(&["external-effects", "pause"]);
+            fixture.postgres.stop().await;
+            fixture.postgres.restart().await;
+            assert_eq!(fixture.users().await, [""; 0]);
+            assert!(second.works(&fixture).await && !first.works(&fixture).await);
+            fixture.cluster.succeed(&["external-effects", "resume"]);
             fixture
                 .postgres
                 .run(&format!("ACL SETUSER {ADMIN_USER} -acl|save"))

@@ -6,7 +6,7 @@ use crate::{
 };
 use conclave_cli_connection::{
     location::shell_word,
-    vault::{VaultRequest, VaultSession},
+    vault::{Lookup, VaultRequest, VaultSession},
 };
 use conclave_cli_io::{
     CliError,
@@ -14,6 +14,7 @@ use conclave_cli_io::{
     output::{Format, one_line, table},
 };
 use conclave_client::ClientError;
+use conclave_vault_client::Reason;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -109,6 +110,13 @@ pub(crate) async fn print_users(
     filters.extend(role.map(|name| ("role", name)));
     filters.extend(only_failing.then_some(("failing", "true")));
     let report = read_users(mount.session, mount.path, &filters).await?;
+    // Not an error, because a script may be waiting for the last users of a deleted connection to be dropped.
+    if let Some(name) = connection.filter(|_| report.users.is_empty()) {
+        let request = VaultRequest::read(&mount.object_route("config", name)?);
+        if matches!(mount.session.look_up::<Value>(request).await, Ok(Lookup::Missing)) {
+            format.warn(&format!("there is no connection {}", mount.printed(name)));
+        }
+    }
     format.print(&report, || {
         let fields = [
             "username",
@@ -181,7 +189,13 @@ async fn read_leftovers(mount: &Mount<'_>, connection: Option<&str>) -> Result<L
     let (mut request, mut earlier) = (VaultRequest::read(&path), PartialLeftovers::default());
     loop {
         // The warning only points to `other_users`, which this command lists.
-        let mut report: LeftoverReport = mount.session.send_quietly(request.long_running()).await?.data()?;
+        let response = mount.session.send_quietly(request.long_running()).await;
+        let mut report: LeftoverReport = match (response, connection) {
+            (Err(error), Some(name)) if error.reason() == Reason::NotFound => {
+                return Err(mount.missing_object("connection", name));
+            }
+            (response, _) => response?.data()?,
+        };
         let [entry] = report.connections.as_mut_slice() else {
             return Ok(report);
         };
@@ -221,7 +235,7 @@ pub(crate) async fn print_leftovers(
                     format!("The connection {name} has no leftovers that are known to be its own.")
                 }
                 (false, _) => format!(
-                    "The connection {name} has leftovers. `{command}` drops them.\n{}",
+                    "The connection {name} has leftovers, unless another cluster uses these accounts. `{command}` drops them.\n{}",
                     leftover_table(&own)
                 ),
             };
@@ -259,7 +273,7 @@ pub(crate) async fn drop_leftovers(
     if !usernames.is_empty() {
         let list = Vec::from_iter(usernames.iter().map(|name| one_line(name))).join("\n");
         confirmation.require(&format!(
-            "{list}\nDrop these accounts of the connection {}? This cannot be undone.",
+            "{list}\nThe users of another Conclave cluster at the same server look like leftovers too.\nDrop these accounts of the connection {}? This cannot be undone.",
             mount.printed(connection)
         ))?;
     }

@@ -45,6 +45,9 @@ pub(crate) fn fields(data: &Value, labels: &[(&str, &str)]) -> String {
             let seconds = seconds.as_u64().filter(|seconds| *seconds > 0);
             seconds.map(duration).unwrap_or_default()
         }
+        Some(Value::Bool(is_off)) if field.starts_with("disable_") => {
+            String::from(if *is_off { "off" } else { "on" })
+        }
         value => value.map(text).unwrap_or_default(),
     };
     let rows: Vec<_> = labels
@@ -52,6 +55,13 @@ pub(crate) fn fields(data: &Value, labels: &[(&str, &str)]) -> String {
         .map(|(label, field)| (*label, value(field)))
         .collect();
     details(&rows)
+}
+
+/// Writes advice for a person to standard error, so that it does not change what a script reads.
+pub(crate) fn advise(format: Format, advice: &str) {
+    if matches!(format, Format::Text) {
+        format.print_stderr(advice);
+    }
 }
 
 /// Prints one name per line, or an object with the list under `key`.

@@ -41,8 +41,9 @@ impl fmt::Display for SessionGap {
         match self {
             Self::UnlistedReplicas { count, names } => write!(
                 formatter,
-                "connection_url does not reach {count} of the database's replicas {names:?}, so revoked users keep \
-                 their sessions there; add every replica to its hosts"
+                "connection_url does not reach {count} of the database's replicas ({}), so revoked users keep \
+                 their sessions there; add every replica to its hosts",
+                names.join(", ")
             ),
             Self::UncheckedHost { host, reason } => write!(
                 formatter,

@@ -37,8 +37,8 @@ pub(crate) const FIELDS: &[ConnectionField] = &[
     ConnectionField::new(
         "persistence_mode",
         Text,
-        "How each change is saved: aclfile (ACL SAVE) or rewrite (CONFIG REWRITE). By default, only a root rotation \
-         runs ACL SAVE.",
+        "How each change is saved: aclfile (ACL SAVE) or rewrite (CONFIG REWRITE). By default, ACL SAVE runs for a \
+         root rotation, and from then on for revocations and password changes.",
     ),
     pool::MAX_OPEN_CONNECTIONS,
     pool::MAX_IDLE_CONNECTIONS,

@@ -198,9 +198,13 @@ async fn drop_leftovers(call: Call, name: PathParameter, body: Body) -> Result<A
             Ok(RemovalOutcome::Absent) => absent.push(username),
             Ok(_) => dropped.push(username),
             Err(failure) => {
-                return Err(VaultError::FailedDependency(format!(
-                    "cannot drop {username:?}: {failure}; dropped before it: {dropped:?}"
-                )));
+                let mut message = format!(
+                    "cannot drop {username:?}: {failure}; if another connection to this server created it, drop it through that one"
+                );
+                if !dropped.is_empty() {
+                    message = format!("{message}; dropped before it: {dropped:?}");
+                }
+                return Err(VaultError::FailedDependency(message));
             }
         }
     }
@@ -270,6 +274,15 @@ impl Candidates {
 async fn list_accounts(target: &dyn Target, prefix: &str) -> Result<Vec<ListedAccount>, VaultError> {
     let accounts = target.accounts(prefix).await.map(|listing| listing.accounts);
     accounts.map_err(|failure| VaultError::FailedDependency(failure.to_string()))
+}
+
+/// Whether an account is known to be a dynamic user that still has its lease.
+pub(crate) async fn is_leased(call: &Call, target: &dyn Target, username: &str) -> Result<bool, VaultError> {
+    let accounts = list_accounts(target, username).await.unwrap_or_default();
+    let is_marked = accounts
+        .iter()
+        .any(|account| account.name == username && account.mark.is_marked() == Some(true));
+    Ok(is_marked && managed_names(call).await?.contains(username))
 }
 
 async fn managed_names(call: &Call) -> Result<HashSet<String>, VaultError> {

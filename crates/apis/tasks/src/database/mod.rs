@@ -329,6 +329,13 @@ impl<'a> Plan<'a> {
             return Ok(());
         }
         let gains_owner = as_owner && role.access == DatabaseAccess::ReadWrite;
+        if gains_owner && !statements::acts_as_owner(&existing) {
+            self.changes.warnings.push(format!(
+                "Restart the applications that use {}. Only new users act as the owner, and the present ones can no longer \
+                 alter the tables that they created.",
+                role.name
+            ));
+        }
         if gains_owner || !differences(&released_fields, &existing).is_empty() {
             self.note_conflict("role", &path, &changed_fields);
         } else if !self.plan_correction(role, &path).await? {

@@ -62,6 +62,10 @@ impl Reconciliation {
         if parts.is_empty() {
             parts.push("the accounts match the leases".to_owned());
         }
-        format!("{} ({})", parts.join("; "), self.age(now_ms))
+        let qualifier = match (self.state, self.checked_ms) {
+            (ReconciliationState::Failed, Some(_)) => "last successfully ",
+            _ => "",
+        };
+        format!("{} ({qualifier}{})", parts.join("; "), self.age(now_ms))
     }
 }

@@ -1,6 +1,7 @@
 //! `conclave aws credentials`.
 
 use super::{Mount, MountArgs, roles::ROLE};
+use crate::view::advise;
 use clap::{Args, ValueEnum};
 use conclave_cli_connection::{location::shell_word, vault::VaultRequest};
 use conclave_cli_io::{
@@ -90,7 +91,15 @@ impl Credentials {
             })
             .await?;
         match self.output_format {
-            OutputFormat::Shell => format.print(&View { keys, lease_id }, || shell_commands(keys, lease_id)),
+            OutputFormat::Shell => {
+                if keys.session_token.is_none() {
+                    advise(
+                        format,
+                        "The IAM user is deleted early if your token expires or is revoked.",
+                    );
+                }
+                format.print(&View { keys, lease_id }, || shell_commands(keys, lease_id))
+            }
             OutputFormat::Process => {
                 let view = ProcessView {
                     version: 1,

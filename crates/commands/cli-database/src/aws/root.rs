@@ -148,7 +148,7 @@ pub(super) async fn show(mount: &MountArgs, format: Format) -> Result<(), CliErr
         ("STS region", "sts_region"),
         ("IAM endpoint", "iam_endpoint"),
         ("STS endpoint", "sts_endpoint"),
-        ("Reconcile is off", "disable_reconciliation"),
+        ("Reconciliation", "disable_reconciliation"),
     ];
     format.print(&data, || view::fields(&data, &labels))
 }
@@ -166,7 +166,12 @@ impl RotateRoot {
                     "{mount} now uses the access key {}. The previous key is deleted.",
                     view::cell(&data["access_key"])
                 )
-            })
+            })?;
+            view::advise(
+                format,
+                "Take a backup now, because the earlier ones have only the deleted key.",
+            );
+            Ok::<_, CliError>(())
         };
         self.mount.selection().run(format, rotate).await
     }

@@ -172,7 +172,7 @@ fn next_steps(mount: &Mount<'_>, result: &ConnectResult) -> Vec<String> {
     };
     let rotation = mount.command(&format!("connection rotate {}", result.connection));
     let rotation = format!(
-        "If only Conclave uses the administrator's account, `{rotation}` sets a password that no person knows."
+        "If a person still knows the administrator's password, and only Conclave uses that account, run `{rotation}`."
     );
     result.roles.iter().map(describe).chain([rotation]).collect()
 }

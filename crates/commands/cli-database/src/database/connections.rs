@@ -34,7 +34,7 @@ pub(super) const CONNECTION: Kind = Kind {
         ("Rotation window", "rotation_window"),
         ("Last rotation", "last_vault_rotation"),
         ("Last error", "last_error"),
-        ("Reconcile is off", "disable_reconciliation"),
+        ("Reconciliation", "disable_reconciliation"),
     ],
     removal_note: "Its roles stop working. Users that it has issued are still dropped when their leases end.",
 };

@@ -1,6 +1,7 @@
 //! `conclave database credentials`.
 
 use super::{Mount, MountArgs, roles::ROLE, static_roles::STATIC_ROLE};
+use crate::view::advise;
 use clap::Args;
 use conclave_cli_admin::text::{details, duration};
 use conclave_cli_connection::vault::VaultRequest;
@@ -94,7 +95,14 @@ impl Credentials {
                     duration(view.ttl_s),
                 ),
             ])
-        })
+        })?;
+        if !self.is_static() {
+            advise(
+                format,
+                "The user is dropped earlier if your token expires or is revoked.",
+            );
+        }
+        Ok(())
     }
 
     /// Reports name a static role with its directory. In `MOUNT//NAME`, the segment before the name is empty.

@@ -6,7 +6,7 @@ use super::{
 use crate::view::{self, text};
 use clap::{ArgGroup, Args, Subcommand};
 use conclave_cli_admin::engine::split_at_mount;
-use conclave_cli_connection::vault::VaultRequest;
+use conclave_cli_connection::vault::{Lookup, VaultRequest};
 use conclave_cli_io::{
     CliError,
     input::Confirmation,
@@ -212,7 +212,20 @@ async fn rotate(object: &NamedArgs, format: Format) -> Result<(), CliError> {
                 "The password of the {} is rotated.",
                 STATIC_ROLE.subject(mount, name)
             )
-        })
+        })?;
+        // The token need not be allowed to read the role.
+        let role = VaultRequest::read(&mount.object_route(STATIC_ROLE.route, name)?);
+        let advice = match mount.session.look_up::<Value>(role).await {
+            Ok(Lookup::Found(role)) if text(&role["alternate_username"]).is_empty() => {
+                "Open sessions stay open. After a leak, close them on the primary and on every replica."
+            }
+            _ => {
+                "With two users, the previous password stays valid until the next rotation. After a leak, rotate twice, and \
+                 close the sessions of both on the primary and on every replica."
+            }
+        };
+        view::advise(format, advice);
+        Ok::<_, CliError>(())
     };
     object.run(&STATIC_ROLE, format, rotate).await
 }

@@ -210,7 +210,11 @@ impl Connection {
                 std::iter::once(&secrets.password).chain(fallbacks),
             );
             let targets = passwords.map(|password| connect(scope, driver, &secrets, password));
-            Ok(Arc::new(FallbackTarget::new(targets.collect::<Result<_, _>>()?)))
+            let is_rotated = !secrets.previous_passwords.is_empty();
+            Ok(Arc::new(FallbackTarget::new(
+                targets.collect::<Result<_, _>>()?,
+                is_rotated,
+            )))
         })
     }
 

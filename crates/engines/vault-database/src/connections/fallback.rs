@@ -34,14 +34,30 @@ pub(super) struct FallbackTarget {
     targets: Vec<Arc<dyn Target>>,
     /// The index of the one to try first.
     preferred: AtomicUsize,
+    /// Whether the root password was rotated. For that, a server that has its accounts in memory saves all of them.
+    has_saved_accounts: bool,
 }
 
 impl FallbackTarget {
-    pub(super) fn new(targets: Vec<Arc<dyn Target>>) -> Self {
+    pub(super) fn new(targets: Vec<Arc<dyn Target>>, has_saved_accounts: bool) -> Self {
         Self {
             targets,
             preferred: AtomicUsize::new(0),
+            has_saved_accounts,
         }
+    }
+
+    /// Saves the accounts again after a change that takes access away, which a restart would otherwise undo.
+    fn then_save<'a, T: Send + 'a>(&'a self, change: TargetFuture<'a, T>) -> TargetFuture<'a, T> {
+        async move {
+            let output = change.await?;
+            if self.has_saved_accounts {
+                // The server may be unable to save, since release 0.4 rotated without that. The change has succeeded anyway.
+                let _ = self.persist().await;
+            }
+            Ok(output)
+        }
+        .boxed()
     }
 
     fn run<'a, T: Send + 'a>(
@@ -121,19 +137,19 @@ impl Target for FallbackTarget {
     }
 
     fn undo<'a>(&'a self, removal: Removal<'a>) -> TargetFuture<'a, RemovalOutcome> {
-        self.run(move |target| target.undo(removal))
+        self.then_save(self.run(move |target| target.undo(removal)))
     }
 
     fn set_password<'a>(&'a self, change: PasswordChange<'a>) -> TargetFuture<'a, ()> {
-        self.run(move |target| target.set_password(change))
+        self.then_save(self.run(move |target| target.set_password(change)))
     }
 
     fn restore_password<'a>(&'a self, change: PasswordChange<'a>) -> TargetFuture<'a, ()> {
-        self.run(move |target| target.restore_password(change))
+        self.then_save(self.run(move |target| target.restore_password(change)))
     }
 
     fn disable<'a>(&'a self, removal: Removal<'a>) -> TargetFuture<'a, RemovalOutcome> {
-        self.run(move |target| target.disable(removal))
+        self.then_save(self.run(move |target| target.disable(removal)))
     }
 
     fn test_login<'a>(&'a self, name: &'a str, password: &'a str) -> BoxFuture<'a, LoginTest> {

@@ -185,9 +185,13 @@ impl MountWatch {
             self.connections_loaded_at = Some(Instant::now());
         }
         for (name, database) in &mut self.databases {
-            let has_rotated = database.rotation.take_outcome().is_some();
-            if database.probing.take_outcome() == Some(false) || has_rotated {
+            let rotation = database.rotation.take_outcome();
+            if database.probing.take_outcome() == Some(false) || rotation.is_some() {
                 database.connection = Connection::find(round.scope, name).await?;
+            }
+            // That ends a lockout, and the roles are verified only after a probe.
+            if rotation == Some(true) {
+                database.probing.retry_now();
             }
         }
         Ok(())

@@ -141,11 +141,7 @@ impl Passwords<'_> {
             .view()
             .secret(&self.secret)?
             .ok_or(OperationError::Changing)?;
-        let stored_metadata = record.metadata.and_then(|ciphertext| {
-            let json = SecretMetadata::open(&command.keyring, self.secret, &ciphertext).ok()?;
-            SecretMetadata::read(&json).ok()
-        });
-        let mut metadata = stored_metadata.unwrap_or_default();
+        let mut metadata = self.metadata(command)?;
         metadata.custom.remove(next);
         // Accounts that the role no longer has stay listed, up to the limit.
         if metadata.custom.len() >= SecretMetadata::CUSTOM_PAIRS_MAX {
@@ -169,6 +165,29 @@ impl Passwords<'_> {
             operation,
         );
         Ok(())
+    }
+
+    /// The version that an account had when it was last served, if that is still retained.
+    pub(super) fn last_served(
+        self,
+        command: &Command<'_>,
+        username: &str,
+    ) -> Result<Option<Version>, OperationError> {
+        let metadata = self.metadata(command)?;
+        let number = metadata.custom.get(username).and_then(|text| text.parse().ok());
+        let Some(version) = number.and_then(Version::new) else {
+            return Ok(None);
+        };
+        Ok(command.view().version(&self.secret, version)?.map(|_| version))
+    }
+
+    fn metadata(self, command: &Command<'_>) -> Result<SecretMetadata, OperationError> {
+        let record = command.view().secret(&self.secret)?;
+        let metadata = record.and_then(|record| record.metadata).and_then(|ciphertext| {
+            let json = SecretMetadata::open(&command.keyring, self.secret, &ciphertext).ok()?;
+            SecretMetadata::read(&json).ok()
+        });
+        Ok(metadata.unwrap_or_default())
     }
 
     /// Adds an audit entry about the secret that changes nothing.

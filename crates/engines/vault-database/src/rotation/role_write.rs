@@ -233,7 +233,7 @@ async fn store(call: &Call, name: &str, fields: &Fields) -> Result<(StaticRole, 
             .required_ms
             .get_or_insert(now_ms + FIRST_ROTATION_DELAY_MS);
     }
-    let owners_unchanged = check_new_accounts(scope, &connection, previous, &role).await?;
+    let owners_unchanged = check_new_accounts(call, &connection, previous, &role).await?;
 
     let passwords = Passwords {
         role_name: name,
@@ -452,11 +452,12 @@ fn imported_login(
 /// Checks that the accounts that the write adds exist, and that nothing else in the mount changes their passwords. Returns the
 /// preconditions under which that stays so.
 async fn check_new_accounts(
-    scope: Scope<'_>,
+    call: &Call,
     connection: &Connection,
     previous: Option<&StaticRole>,
     role: &StaticRole,
 ) -> Result<Vec<Precondition>, VaultError> {
+    let scope = Scope::from(call);
     let accounts = [
         ("username", &role.settings.username),
         (ALTERNATE, &role.settings.alternate_username),
@@ -507,6 +508,11 @@ async fn check_new_accounts(
                 )));
             }
             check_static_account(scope, connection, &*target, username).await?;
+            if crate::leftovers::is_leased(call, &*target, username).await? {
+                return Err(error(
+                    "it belongs to a lease, and is dropped when that ends".to_owned(),
+                ));
+            }
         }
     }
     Ok(preconditions)

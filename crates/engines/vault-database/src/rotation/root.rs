@@ -281,7 +281,7 @@ async fn attempt(scope: Scope<'_>, connection: &Connection, trigger: Trigger) ->
     let login = target.verify().await;
     if let Some(staged_password) = &secrets.staged_password
         && (was_started || login.is_err())
-        && worker::has_password(&*target, username, staged_password).await == Some(true)
+        && has_own_password(scope, connection, &secrets, staged_password).await == Some(true)
     {
         // The attempt that set it may not have saved it. If that fails again, `recover` deals with a restart.
         let _ = connection.open(scope, OPERATION).await?.persist().await;
@@ -456,8 +456,7 @@ pub(super) async fn recover(scope: Scope<'_>, connection: &Connection) -> Result
         return Ok(());
     }
     let mut secrets = ConnectionSecrets::clone(&*connection.secrets(scope, OPERATION).await?);
-    let target = connection.connect_with(scope, &secrets)?;
-    let Some(index) = find_previous(&*target, &secrets).await else {
+    let Some(index) = find_previous(scope, connection, &secrets).await else {
         return Ok(());
     };
     let previous_password = secrets.previous_passwords.remove(index);
@@ -479,14 +478,36 @@ pub(super) async fn recover(scope: Scope<'_>, connection: &Connection) -> Result
 }
 
 /// The index of the previous password that the database has in place of the active one.
-async fn find_previous(target: &dyn Target, secrets: &ConnectionSecrets) -> Option<usize> {
+async fn find_previous(
+    scope: Scope<'_>,
+    connection: &Connection,
+    secrets: &ConnectionSecrets,
+) -> Option<usize> {
     for (index, password) in secrets.previous_passwords.iter().enumerate() {
-        // During an outage, one attempt is enough.
-        if worker::has_password(target, target.username(), password).await? {
+        // During an outage, one candidate is enough.
+        if has_own_password(scope, connection, secrets, password).await? {
+            let target = connection.connect_with(scope, secrets).ok()?;
             return target.verify().await.is_err().then_some(index);
         }
     }
     None
+}
+
+/// Like [`worker::has_password`], for the connection's own user. It connects with the password under test, because only a login
+/// finds the primary, and without the primary a test needs every host to respond.
+async fn has_own_password(
+    scope: Scope<'_>,
+    connection: &Connection,
+    secrets: &ConnectionSecrets,
+    password: &Zeroizing<String>,
+) -> Option<bool> {
+    let mut secrets = secrets.clone();
+    secrets.password.clone_from(password);
+    let target = connection.connect_with(scope, &secrets).ok()?;
+    if matches!(target.verify().await, Err(Failure::LoginRefused(_))) {
+        return Some(false);
+    }
+    worker::has_password(&*target, target.username(), password).await
 }
 
 /// Changes the stored progress, as the node.

@@ -1,9 +1,11 @@
-//! Checks that the database accepts a static role's active password, and sets it again if not.
+//! Checks that the database accepts a static role's active password, and sets it again if not. Rotates the role if its other
+//! account has lost its password.
 //!
 //! A database loses a password when it is restored or fails over, when a suspended worker writes late, or when someone changes it.
 
 use super::{
     LOG_TARGET,
+    command::Command,
     metric_definitions::count_repair,
     passwords::Login,
     role::{self, StaticRole},
@@ -11,6 +13,7 @@ use super::{
     worker::{self, Delivery, claimed_error, now_ms},
 };
 use crate::scope::Scope;
+use conclave_cluster::{command::VersionRef, model::Action};
 use conclave_database_driver::{Failure, LoginRefusal, LoginTest, PasswordChange, Target};
 use conclave_effects::pause;
 use conclave_vault::{errors::VaultError, key_errors::retry_on_change};
@@ -18,7 +21,52 @@ use futures::{FutureExt, future::BoxFuture};
 use tokio::time::Instant;
 
 pub(super) fn verify<'a>(scope: Scope<'a>, name: &'a str) -> BoxFuture<'a, Result<(), VaultError>> {
-    retry_on_change(scope.app, move || verify_once(scope, name)).boxed()
+    async move {
+        retry_on_change(scope.app, move || verify_once(scope, name)).await?;
+        retry_on_change(scope.app, move || verify_other_account(scope, name)).await
+    }
+    .boxed()
+}
+
+/// Requires a rotation if the account that is not served has lost its password, because it may have a leaked one again.
+///
+/// The lost one is not set again: it may be imported, or from before a restore of the cluster, and have been replaced on purpose.
+async fn verify_other_account(scope: Scope<'_>, name: &str) -> Result<(), VaultError> {
+    let Some(current) = CurrentRole::find(scope, name).await? else {
+        return Ok(());
+    };
+    let (role, username) = (&current.role, current.role.next_username());
+    if role.settings.alternate_username.is_empty()
+        || role.settings.is_held
+        || role.is_unverifiable
+        || role.awaits_rotation(current.now_ms)
+    {
+        return Ok(());
+    }
+    let command = Command::begin(scope).await?;
+    let Some(version) = current.passwords().last_served(&command, username)? else {
+        return Ok(());
+    };
+    drop(command);
+    let (_, target) = current.open(scope, "verify").await?;
+    let (purpose, unchanged) = ((Action::Use, "to verify the password"), [current.unchanged]);
+    // The highest version is the account's if a rotation to it was abandoned.
+    for which in [VersionRef::Number(version), VersionRef::Highest] {
+        let login = current
+            .passwords()
+            .read(scope, which, purpose, &unchanged)
+            .await?
+            .login;
+        if login.username == username
+            && target.test_login(username, &login.password).await
+                != LoginTest::Refused(LoginRefusal::Password)
+        {
+            return Ok(());
+        }
+    }
+    require_rotation(scope, &current).await?;
+    tracing::warn!(target: LOG_TARGET, "a database has lost the password of a static role's other user; rotating the role");
+    Ok(())
 }
 
 async fn verify_once(scope: Scope<'_>, name: &str) -> Result<(), VaultError> {

@@ -116,8 +116,12 @@ pub(super) async fn deliver(
     // A database can also refuse a password because it already has it.
     match has_password(target, change.name, change.password).await {
         Some(true) => Delivery::Set,
+        _ if failure == Failure::NoAccount => Delivery::NotSet(VaultError::FailedDependency(format!(
+            "{failure}: {:?}",
+            change.name
+        ))),
         Some(false) if is_refused => Delivery::NotSet(target_error(&failure)),
-        _ if is_certain || failure == Failure::NoAccount => Delivery::NotSet(target_error(&failure)),
+        _ if is_certain => Delivery::NotSet(target_error(&failure)),
         // A client's retry could follow the job's, and so rotate twice.
         _ => Delivery::Unknown(VaultError::FinalDependencyFailure(format!(
             "{failure}; the new password is stored, and the rotation is retried until it finishes"
