@@ -67,8 +67,10 @@ async fn the_cli_sets_up_issues_and_verifies_tokens() {
     json_of(&cluster, &verify);
     let newer_token = oidc.token(&user, "r").await;
     json_of(&cluster, "key rotate k --revoke --yes");
-    assert_fails(&cluster, &verify, 5, "signature");
     assert!(oidc.fault(&newer_token).await.contains("signature"));
+    json_of(&cluster, &verify);
+    json_of(&cluster, "key rotate k --revoke-all --yes");
+    assert_fails(&cluster, &verify, 5, "signature");
 
     assert_eq!(json_of(&cluster, "key list")["k"]["algorithm"], "EdDSA");
     assert_fails(&cluster, "key remove k --yes", 5, "roles: r");

@@ -54,9 +54,12 @@ enum Action {
     ///
     /// A token needs `update` on key/NAME/rotate.
     Rotate {
-        /// Withdraw every public key that has signed, so that all tokens of this key stop verifying
+        /// Withdraw the public key that signed until now, so that the tokens since the previous rotation stop verifying
         #[arg(long)]
         revoke: bool,
+        /// Withdraw every public key that has signed, so that all tokens of this key stop verifying
+        #[arg(long, conflicts_with = "revoke")]
+        revoke_all: bool,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
@@ -133,13 +136,18 @@ impl Keys {
             Action::Set(settings) => settings.run(WriteMode::CreateOrUpdate, format).await,
             Action::Rotate {
                 revoke,
+                revoke_all,
                 confirmation,
                 object,
             } => {
-                let revocation = revoke.then_some(confirmation);
+                let revocation = match (revoke, revoke_all) {
+                    (_, true) => Revocation::All,
+                    (true, _) => Revocation::SinceLastRotation,
+                    _ => Revocation::None,
+                };
                 object
                     .change_key(format, async |mount, name| {
-                        rotate(mount, name, revocation, format).await
+                        rotate(mount, name, revocation, confirmation, format).await
                     })
                     .await
             }
@@ -239,43 +247,51 @@ async fn write(
     })
 }
 
-/// `revocation` is set if the key's tokens are to stop verifying.
+/// The tokens that stop verifying at a rotation.
+#[derive(Clone, Copy, PartialEq)]
+enum Revocation {
+    None,
+    SinceLastRotation,
+    All,
+}
+
 async fn rotate(
     mount: &Mount<'_>,
     name: &str,
-    revocation: Option<&Confirmation>,
+    revocation: Revocation,
+    confirmation: &Confirmation,
     format: Format,
 ) -> Result<(), CliError> {
     const WITHDRAW_RETIRED: &str = "withdraw_retired";
     let path = format!("{}/rotate", objects::path(mount, KIND, name)?);
     let printed = mount.printed(name);
-    let request = |fields: Value| VaultRequest::write(&path, &fields).long_running();
-    let consequence = if let Some(confirmation) = revocation {
-        confirmation.require(&format!("Revoke all tokens that the key {printed} has signed?"))?;
-        let fields = json!({"verification_ttl": 0, WITHDRAW_RETIRED: true});
-        let is_complete = match mount.session.send(request(fields)).await {
-            // A policy's `allowed_parameters` can lack the field.
-            Err(error) if error.is_denied() => {
-                mount
-                    .session
-                    .send(request(json!({"verification_ttl": 0})))
-                    .await?;
-                false
-            }
-            // A node of release 0.4 ignores it, with a warning.
-            result => !result?.warnings().concat().contains(WITHDRAW_RETIRED),
-        };
-        if is_complete {
-            "Verifiers reject its earlier tokens once they fetch the public keys again. Repeat this if you restore an older backup."
-        } else {
-            format.warn("tokens from before its previous rotation stay valid, because this node is too old or your policy forbids the parameter withdraw_retired");
-            "Only the tokens since its previous rotation are revoked."
+    let question = format!("End all tokens that the key {printed} has signed");
+    let (fields, consequence) = match revocation {
+        Revocation::None => (json!({}), "Its tokens stay valid until they expire."),
+        Revocation::SinceLastRotation => {
+            confirmation.require(&format!("{question} since its last rotation?"))?;
+            (
+                json!({"verification_ttl": 0}),
+                "Tokens since its previous rotation end as verifiers fetch the public keys again. --revoke-all ends older ones too.",
+            )
         }
-    } else {
-        mount.session.send(request(json!({}))).await?;
-        "Its tokens stay valid until they expire."
+        Revocation::All => {
+            confirmation.require(&format!("{question}?"))?;
+            (
+                json!({"verification_ttl": 0, WITHDRAW_RETIRED: true}),
+                "Its earlier tokens end as verifiers fetch the public keys again. Repeat this if you restore an older backup.",
+            )
+        }
     };
-    let report = json!({"name": name, "revoked": revocation.is_some()});
+    let request = VaultRequest::write(&path, &fields).long_running();
+    // A node of release 0.4 ignores the field, with a warning.
+    let warnings = mount.session.send(request).await?.warnings().concat();
+    if warnings.contains(WITHDRAW_RETIRED) {
+        return Err(CliError::Other(format!(
+            "the key {printed} is rotated, but tokens from before its previous rotation stay valid; upgrade the node, and repeat this"
+        )));
+    }
+    let report = json!({"name": name, "revoked": revocation != Revocation::None});
     format.print(&report, || format!("The key {printed} is rotated. {consequence}"))
 }
 
