@@ -14,13 +14,15 @@ test("several edits are one review and one change, which History undoes", async 
   await change(page, "CHANGED", "hunter3");
   await add(page, "ADDED", "a");
   await choose(page, "Actions for DELETED", "Delete");
+  await button(page, "Reveal MOVED").click();
   await choose(page, "Actions for MOVED", "Move");
   await field(page, "New name").fill("one-change/RENAMED");
   await confirmDialog(page, "Apply");
   await expectAccessible(page);
   await button(page, "Review").click();
   await expect(reviewed(page)).toHaveText([/^ChangeCHANGED/, /^AddADDED/, /^DeleteDELETED/, /^Move.*RENAMED/]);
-  await expect(page.getByRole("list", { name: "Consumers" })).toContainText("one-change/MOVED");
+  const consumers = page.getByRole("list", { name: "Consumers" }).getByRole("listitem");
+  await expect(consumers).toHaveText([/one-change\/MOVED/]);
   await expect(page.getByRole("dialog")).not.toContainText("hunter");
   await expectAccessible(page);
   expect(await valuesIn(cluster, "one-change/")).toEqual(before);

@@ -21,7 +21,7 @@ pub(super) fn roll_back(site: &mut Site, name: &str) -> Option<()> {
         .max();
     let predates_history = secret["created_ms"].as_u64() < Some(site.origin.time_ms);
 
-    let response = site.conclave.run(&format!("secret rollback {name}"));
+    let response = site.conclave.run(&format!("secret rollback {name} --yes"));
     let version = Truth::read(&site.conclave).secrets.get(name).copied();
     let (holds, kind) = if !response.is_success {
         // History cannot rule out any version of such a secret.

@@ -18,12 +18,13 @@ const SHOWN_MAX = 20;
 interface ConsumerRow {
   path: string;
   consumer: string;
+  principal: string;
   last_used_day_ms: number;
 }
 
 /** One report for all of the secrets, which are in one mount. Its data is `undefined` without secrets. */
 export function useOldNameUsers(secrets: readonly SecretRef[]): Resource<Report<ConsumerRow> | undefined> {
-  const { can_audit } = useSession().caller;
+  const { can_audit, principal } = useSession().caller;
   return useResource(
     async (signal) => {
       const [first] = secrets;
@@ -34,7 +35,8 @@ export function useOldNameUsers(secrets: readonly SecretRef[]): Resource<Report<
       const { namespace, mount, secret } = filtersFor({ ...first, name: secrets.length > 1 ? `${prefix}*` : prefix });
       const report = await runReport<ConsumerRow>("consumers", { selection: { namespace, mount, secret } }, signal);
       const paths = new Set(secrets.map(secretPath));
-      return { ...report, rows: report.rows.filter(({ path }) => paths.has(path)) };
+      // This session's own reveals do not depend on a name.
+      return { ...report, rows: report.rows.filter((row) => paths.has(row.path) && row.principal !== principal) };
     },
     [secrets],
   );
@@ -57,7 +59,7 @@ export function OldNameUsers({ users: { data, error, isLoading } }: { users: Ret
   return (
     <>
       {consumers.size === 0 ? (
-        <Banner>No read or poll of the old names is recorded.</Banner>
+        <Banner>No read or poll of the old names is recorded, apart from your own.</Banner>
       ) : (
         <Banner tone="warning" title={`${plural(consumers.size, "consumer")} used the old names`}>
           They get an error until they use the new ones, which their policies must allow.

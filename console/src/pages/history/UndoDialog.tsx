@@ -5,7 +5,7 @@ import { hasStatus } from "../../api/errors";
 import { newChangeLabel, type UndoObstacle, type UndoReport, type UndoStep, undo } from "../../api/history";
 import { loadMounts } from "../../api/mounts";
 import { Async, Badge, Banner, Button, Checkbox, Dialog, SafeText } from "../../components";
-import { formatNumber, plural } from "../../lib/format";
+import { formatNumber, formatTime, plural } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
 import { command } from "../../lib/shell";
 import { GainsAndLosses } from "../tasks/effective";
@@ -155,6 +155,9 @@ function Progress({ result: { steps }, isRunning }: { result: UndoReport; isRunn
   );
 }
 
+const withLocalTime = (text: string) =>
+  text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => formatTime(Date.parse(time)));
+
 function Obstacles({ title, obstacles, onFollow }: { title: string; obstacles: UndoObstacle[]; onFollow: () => void }) {
   if (obstacles.length === 0) return null;
   return (
@@ -162,7 +165,7 @@ function Obstacles({ title, obstacles, onFollow }: { title: string; obstacles: U
       <ul>
         {obstacles.slice(0, SHOWN_MAX).map(({ subject, reason, change }) => (
           <li>
-            <SafeText text={subject} />: <Sentence text={reason} />{" "}
+            <SafeText text={subject} />: <Sentence text={withLocalTime(reason)} />{" "}
             {change && (
               <a class="link" href={changeHref(change)} onClick={onFollow}>
                 Show that change

@@ -61,10 +61,12 @@ function forgetImportedActivations(change: SecretEvent[]): void {
 const readableVersions = ({ versions }: SecretInfo) =>
   versions.flatMap(({ version, state }) => (state === "enabled" ? version : []));
 
-/** If history does not know, it is the highest readable version below the active one. */
+/** If history does not know, it is the readable version below the active one, unless there are several. */
 export function previousVersion(info: SecretInfo, newestFirst: readonly SecretEvent[]): number | undefined {
   const recorded = recordedVersion(info, newestFirst);
-  return recorded === null ? readableVersions(info).findLast((version) => version < (info.active ?? 0)) : recorded;
+  if (recorded !== null) return recorded;
+  const older = readableVersions(info).filter((version) => version < (info.active ?? 0));
+  return older.length === 1 ? older[0] : undefined;
 }
 
 /**
@@ -74,13 +76,16 @@ export function previousVersion(info: SecretInfo, newestFirst: readonly SecretEv
 function recordedVersion(info: SecretInfo, newestFirst: readonly SecretEvent[]): number | undefined | null {
   const readable = readableVersions(info);
   let [stack, current, isComplete] = [[] as number[], null as number | null, false];
+  // The version that was left for an older one which history does not know. Returning to it rejects that guess.
+  let guessedFrom: number | undefined;
   for (const { is_new, active_before, active_after } of newestFirst.toReversed()) {
     if (is_new || active_before !== current) [stack, isComplete] = [active_before ? [active_before] : [], is_new];
     current = active_after;
     if (current === null) continue;
     if (stack.includes(current)) stack = stack.slice(0, stack.indexOf(current));
     // It is probably in the part of the stack that history lacks.
-    else if (!isComplete && current < (stack[0] ?? 0)) stack = [];
+    else if (!isComplete && current < (stack[0] ?? 0)) [guessedFrom, stack] = [stack.at(-1), []];
+    else if (!isComplete && stack.length === 1 && current === guessedFrom) stack = [];
     stack.push(current);
   }
   const known = stack.slice(0, -1).findLast((version) => readable.includes(version));

@@ -3,6 +3,7 @@
 import { Users } from "lucide";
 import { useReport } from "../../api/reports";
 import type { SecretRef } from "../../api/secrets";
+import { useSession } from "../../api/session";
 import { Badge, Banner, Card, Cli, type Column, EmptyState, None, SafeText, Table, Time } from "../../components";
 import { formatNumber, plural } from "../../lib/format";
 import { href } from "../../lib/router";
@@ -74,6 +75,7 @@ const COLUMNS: Column<ConsumerRow>[] = [
 
 export function ConsumersTab(secret: SecretRef & { info?: { active: number | null } | undefined }) {
   const filters = filtersFor(secret);
+  const { caller } = useSession();
   const report = useReport<ConsumerRow>("consumers", () => ({ selection: toSelection(filters, Date.now()) }), [
     filters,
     secret.info?.active,
@@ -86,7 +88,8 @@ export function ConsumersTab(secret: SecretRef & { info?: { active: number | nul
           .sort(
             (a, b) => Number(isOutdated(b)) - Number(isOutdated(a)) || (b.last_read_ms ?? 0) - (a.last_read_ms ?? 0),
           );
-        const outdatedCount = rows.filter(isOutdated).length;
+        // This session's own reveals hold no value that could fail.
+        const outdatedCount = rows.filter((row) => isOutdated(row) && row.principal !== caller.principal).length;
         return (
           <>
             {outdatedCount > 0 && (

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `timeline` | reads the events of the objects to undo |
+//! | `selection` | checks the time, mount and name of a return to a time |
 //! | `secrets` | plans and executes the steps for secrets |
 //! | `configuration` | the same for policies, groups, people, roles and settings |
 //!
@@ -15,6 +16,7 @@
 
 mod configuration;
 mod secrets;
+mod selection;
 mod timeline;
 
 use conclave_proto::tasks::undo::{UndoObstacle, UndoReport, UndoRequest, UndoStep, UndoStepState};
@@ -32,7 +34,8 @@ pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoRep
             dry_run: request.dry_run,
             ..UndoReport::default()
         };
-        let timelines = Timelines::read(&api, &request, &mut report).await?;
+        let mut timelines = Timelines::read(&api, &request, &mut report).boxed().await?;
+        configuration::join_restored_groups(&mut timelines);
         let deletes_new = request.delete_new || request.change.is_some();
         let objects = configuration::plan(&api, &timelines, deletes_new, &mut report)
             .boxed()

@@ -1,10 +1,10 @@
 //! Reads the events that an undo reverses, and what happened to their objects afterwards.
 
-use super::obstacle;
+use super::{obstacle, selection};
 use conclave_proto::{
     history::{
         ConfigurationEvent, ConfigurationFilter, HistoryEvent, HistoryGap, HistoryPage, HistoryQuery,
-        SecretEvent, SecretFilter,
+        SecretAction, SecretEvent, SecretFilter,
     },
     messages::ErrorCode,
     store::Location,
@@ -41,15 +41,21 @@ pub(super) struct Entry<E> {
     pub(super) time_ms: u64,
     pub(super) change: Arc<ChangeName>,
     /// Whether the undo reverses it.
-    is_selected: bool,
+    pub(super) is_selected: bool,
 }
 
 pub(super) struct ChangeName {
     pub(super) id: String,
     /// Its title and author in parentheses, if it has any.
     details: String,
-    /// Whether it has the title of an undo. Any caller can choose that title.
-    pub(super) is_undo: bool,
+    /// If it has the title of an undo: the ID of the reversed change, or `to TIME`. Any caller can choose that title.
+    pub(super) undone: Option<String>,
+}
+
+impl ChangeName {
+    pub(super) fn is_undo(&self) -> bool {
+        self.undone.is_some()
+    }
 }
 
 /// The result of a query, oldest first.
@@ -103,19 +109,27 @@ impl Timelines {
                 .push(obstacle("objects that you may not read", reason));
         }
         selected.report_omissions(since_ms, change, report)?;
-        let since = HistoryQuery {
-            since_ms: Some(since_ms),
-            ..HistoryQuery::default()
-        };
+        if let Some(to_ms) = request.to_ms {
+            selection::check_mount(api, request, to_ms, report).await?;
+            if starts == [None, None] && report.obstacles.is_empty() {
+                selection::require_past(to_ms)?;
+                selection::check_existence(api, request, report).await?;
+            }
+        }
 
         let mut secrets = Vec::new();
-        if change.is_some() {
+        let has_move = selected
+            .secrets
+            .iter()
+            .any(|entry| entry.event.action == SecretAction::Move);
+        if change.is_some() || has_move {
+            let ids: BTreeSet<String> = selected
+                .secrets
+                .iter()
+                .map(|entry| entry.event.id.clone())
+                .collect();
             for filter in secret_filters(&selected.secrets) {
-                let query = HistoryQuery {
-                    secrets: Some(filter),
-                    ..since.clone()
-                };
-                secrets.extend(Events::read(api, query, change).await?.secrets);
+                secrets.extend(follow_moves(api, &ids, filter, since_ms, change).await?);
             }
         }
         let mut configuration_events = Events::default();
@@ -123,7 +137,8 @@ impl Timelines {
             let configuration = Some(ConfigurationFilter::default());
             let query = HistoryQuery {
                 configuration,
-                ..since
+                since_ms: Some(since_ms),
+                ..HistoryQuery::default()
             };
             configuration_events = Events::read(api, query, change).await?;
         }
@@ -194,18 +209,51 @@ impl<E> Timeline<E> {
     }
 }
 
+/// The events of these secrets in one mount under all the names that they had, oldest first.
+async fn follow_moves(
+    api: &Api,
+    ids: &BTreeSet<String>,
+    mut filter: SecretFilter,
+    since_ms: u64,
+    selected_change: Option<&str>,
+) -> Result<Vec<Entry<SecretEvent>>, TaskError> {
+    loop {
+        let query = HistoryQuery {
+            since_ms: Some(since_ms),
+            secrets: Some(filter.clone()),
+            ..HistoryQuery::default()
+        };
+        let mut entries = Events::read(api, query, selected_change).await?.secrets;
+        entries.retain(|entry| ids.contains(&entry.event.id));
+        match secret_filters(&entries).pop() {
+            Some(wider) if wider.prefix.len() < filter.prefix.len() => filter = wider,
+            _ => return Ok(entries),
+        }
+    }
+}
+
 /// The events of an object at or after this time, oldest first.
 pub(super) async fn object_events(
     api: &Api,
     object: &str,
     since_ms: u64,
 ) -> Result<Vec<ConfigurationEvent>, TaskError> {
+    let filter = ConfigurationFilter {
+        object: Some(object.to_owned()),
+        ..ConfigurationFilter::default()
+    };
+    configuration_events(api, filter, since_ms).await
+}
+
+/// The matching events at or after this time, oldest first.
+pub(super) async fn configuration_events(
+    api: &Api,
+    filter: ConfigurationFilter,
+    since_ms: u64,
+) -> Result<Vec<ConfigurationEvent>, TaskError> {
     let query = HistoryQuery {
         since_ms: Some(since_ms),
-        configuration: Some(ConfigurationFilter {
-            object: Some(object.to_owned()),
-            ..ConfigurationFilter::default()
-        }),
+        configuration: Some(filter),
         ..HistoryQuery::default()
     };
     let entries = Events::read(api, query, None).await?.objects;
@@ -228,14 +276,15 @@ impl Events {
             let page: HistoryPage = reply.parse()?;
             for change in page.changes {
                 let author = change.author.map(|author| format!("by {}", author.name));
-                let is_undo = change
+                let undone = change
                     .title
-                    .as_ref()
-                    .is_some_and(|title| title.starts_with("undo "));
+                    .as_deref()
+                    .and_then(|title| title.strip_prefix("undo "));
+                let undone = undone.map(str::to_owned);
                 let details = Vec::from_iter(change.title.into_iter().chain(author)).join(" ");
                 let name = Arc::new(ChangeName {
                     id: change.id,
-                    is_undo,
+                    undone,
                     details: if details.is_empty() {
                         details
                     } else {
@@ -308,11 +357,11 @@ impl Events {
                 _ if is_harmless => report.warnings.push(gap.message.clone()),
                 Some(change) => report.obstacles.push(obstacle(
                     &format!("change {change}"),
-                    format!("history may lack a part of it. {}", gap.message),
+                    format!("history may lack a part of it ({})", gap.message),
                 )),
                 None => {
                     return Err(TaskError::conflict(format!(
-                        "nothing was changed, because history does not know everything since that time. {}",
+                        "nothing was changed, because history has a gap since that time ({})",
                         gap.message
                     )));
                 }

@@ -209,7 +209,10 @@ impl<'a> Plan<'a> {
             .iter_mut()
             .filter(|step| step.outcome == Outcome::Planned);
         let attempts = steps.take_while(|_| !is_stopped.get()).map(|step| async move {
-            let error = step.execute(scope).await.err();
+            let error = match step.execute(scope).await {
+                Ok(()) => None,
+                Err(error) => Some(scope.explain_denial(error).await),
+            };
             step.outcome = match error {
                 None => Outcome::Done,
                 Some(ClientError::OutcomeUnknown(_)) => Outcome::Unknown,

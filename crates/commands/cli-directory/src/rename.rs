@@ -47,7 +47,10 @@ impl Move {
                         Ok((relative, Operation::Move(secret, to), note))
                     }
                     Err(ClientError::Invalid(reason)) => Ok((relative, Operation::Blocked, reason)),
-                    Err(error) => Err(with_context("nothing was done", error)),
+                    Err(error) => Err(with_context(
+                        "nothing was done",
+                        source.explain_denial(error).await,
+                    )),
                 }
             });
             let steps: Vec<_> = stream::iter(steps).buffered(CONCURRENCY).try_collect().await?;

@@ -3,7 +3,7 @@
 use crate::CONCURRENCY;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_cli_connection::{
-    connection::Connection,
+    connection::{Connection, is_invalid_token},
     location::{LocationArgs, NameKind, Resolver, kv_mounts, printed, selects},
 };
 use conclave_cli_io::{CliError, output::Format, progress::Progress};
@@ -132,6 +132,18 @@ impl Scope {
                 .await
                 .iter()
                 .any(|mount| selects(own, mount) && selects(other, mount))
+    }
+
+    /// A token that runs out while a request waits is denied like one without permission. This tells the two apart.
+    pub(crate) async fn explain_denial(&self, error: ClientError) -> ClientError {
+        if matches!(error, ClientError::Denied(_))
+            && let Err(ClientError::Denied(denial)) = self.client.whoami().await
+            && is_invalid_token(&denial)
+        {
+            let message = "the token has no uses left, or is expired or revoked; this command takes several uses for each secret";
+            return ClientError::Denied(message.to_owned());
+        }
+        error
     }
 
     /// Whether its mount is known to be KV v1, where a deletion is final.

@@ -98,7 +98,11 @@ impl Changes {
     pub(crate) fn omissions(&self) -> impl Iterator<Item = &str> {
         let restriction =
             "Without `audit`, you see only the objects that you may read now, and no other authors.";
-        let gaps = self.gaps.iter().map(|gap| gap.message.as_str());
+        // A gap before the oldest listed change is among the older changes that the limit left out.
+        let oldest = self.changes.last().filter(|_| self.has_more);
+        let start_ms = oldest.map_or(0, |change| change.time_ms);
+        let gaps = self.gaps.iter().filter(move |gap| gap.until_ms >= start_ms);
+        let gaps = gaps.map(|gap| gap.message.as_str());
         gaps.chain(self.is_restricted.then_some(restriction))
     }
 }

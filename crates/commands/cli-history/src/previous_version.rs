@@ -106,6 +106,8 @@ impl PreviousVersion {
 
     fn from_events(newest_first: &[SecretEvent], active: u32, readable: &[u32]) -> Self {
         let (mut stack, mut current, mut is_complete) = (Vec::new(), None, false);
+        // The version that was left for an older one which history does not know.
+        let mut guessed_from = None;
         for event in newest_first.iter().rev() {
             if event.is_new || event.active_before != current {
                 (stack, is_complete) = (Vec::from_iter(event.active_before), event.is_new);
@@ -116,8 +118,11 @@ impl PreviousVersion {
                 Some(position) => stack.truncate(position),
                 // It is probably in the part of the stack that history lacks.
                 None if !is_complete && stack.first().is_some_and(|&oldest| version < oldest) => {
+                    guessed_from = stack.pop();
                     stack.clear()
                 }
+                // Returning to it rejects the guess.
+                None if !is_complete && stack.len() == 1 && guessed_from == Some(version) => stack.clear(),
                 None => {}
             }
             stack.push(version);
@@ -197,6 +202,7 @@ mod tests {
             (&[2, 3], known(3, 2)),
             (&[2, 3, 2], PreviousVersion::Unknown),
             (&[3, 2], PreviousVersion::Unknown),
+            (&[3, 2, 3], PreviousVersion::Unknown),
             (&[3], PreviousVersion::Unknown),
         ] {
             assert_eq!(previous(actives, &[1, 2, 3]), expected, "{actives:?}");

@@ -222,6 +222,12 @@ impl SharedArgs {
         if format == Format::Text && summary.rows > 0 {
             request.selection.secret.take_if(|name| !name.contains('*'));
         }
+        if format == Format::Text && summary.rows > 0 && Row::REPORT == StaleRow::REPORT {
+            format.print_stderr(
+                "An application that reads a secret only at startup, or watches only its metadata, leaves it `unused`. Check \
+                 `conclave report consumers NAME`, and remove it with `conclave secret soft-delete`, which can be undone.",
+            );
+        }
         print_summary(format, &request, &summary);
         Ok(())
     }

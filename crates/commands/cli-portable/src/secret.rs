@@ -39,7 +39,7 @@ impl Secret {
             Action::History(command) => command.run(format).await,
             Action::Update(command) => command.run(format).await,
             Action::Activate(command) => command.run(format).await,
-            Action::Rollback(command) => command.run(format).await,
+            Action::Rollback(command) => command.confirming_guesses().run(format).await,
             Action::CreateVersion(command) => command.run(format).await,
             Action::SoftDelete(command) => command.run(format).await,
             Action::Restore(command) => command.run(format).await,

@@ -16,6 +16,7 @@ use conclave_cli_io::{
 };
 use conclave_client::{ClientError, Repetition};
 use conclave_proto::tasks::undo::{UndoObstacle, UndoReport, UndoRequest, UndoStepState};
+use conclave_types::time::format_time_ms;
 use futures::{FutureExt, future::LocalBoxFuture};
 
 const ROUTE: &str = "tasks/undo";
@@ -100,7 +101,7 @@ impl Undo {
         plan.warnings.iter().for_each(|warning| format.warn(warning));
         let is_blocked = !plan.conflicts.is_empty() && !self.skip_changed;
         if self.dry_run || is_blocked || plan.refusal.is_some() || plan.steps.is_empty() {
-            format.print(&plan, || plan_text(&plan))?;
+            format.print(&plan, || plan_text(&plan, self.to))?;
             if is_blocked {
                 return Err(ClientError::Invalid(format!(
                     "nothing was changed, because {} changed since. Undo the later change first, or add --skip-changed",
@@ -119,7 +120,7 @@ impl Undo {
         } else {
             Stream::Error
         };
-        format.print_to(stream, &plan, || plan_text(&plan))?;
+        format.print_to(stream, &plan, || plan_text(&plan, self.to))?;
         self.confirmation
             .require(&format!("Change {}?", objects(plan.steps.len())))?;
 
@@ -199,7 +200,7 @@ fn require_complete(report: &UndoReport) -> Result<(), CliError> {
     }
 }
 
-fn plan_text(plan: &UndoReport) -> String {
+fn plan_text(plan: &UndoReport, to_ms: Option<u64>) -> String {
     let mut lines = Vec::new();
     for step in &plan.steps {
         lines.push(format!(
@@ -228,7 +229,8 @@ fn plan_text(plan: &UndoReport) -> String {
     ];
     paragraphs.retain(|paragraph| !paragraph.is_empty());
     if paragraphs.is_empty() {
-        return "There is nothing to undo.".to_owned();
+        let since = to_ms.map(|to_ms| format!(" since {}", format_time_ms(to_ms)));
+        return format!("There is nothing to undo{}.", since.unwrap_or_default());
     }
     paragraphs.join("\n\n")
 }

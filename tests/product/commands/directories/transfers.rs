@@ -74,6 +74,7 @@ async fn an_interrupted_move_resumes() {
         let printed = cli
             .with_token(token.trim())
             .expect("move old/ new/ --yes", 4, &[]);
+        assert!(!printed.contains("policies"), "{printed}");
         (1..4).find(|count| printed.contains(&format!("{count} of 4 steps are done")))
     });
     let moved_count: usize = moved_count.expect("an interrupted move");

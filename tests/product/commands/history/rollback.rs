@@ -1,6 +1,8 @@
 //! The version to which `secret rollback` returns.
 
 use super::{Cli, last_id, put, start};
+use conclave_proto::history::CHANGE_HEADER;
+use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::json;
 
 #[tokio::test]
@@ -22,6 +24,25 @@ async fn a_rollback_skips_staged_and_rolled_back_versions() {
     assert_eq!(roll_back("app/moved"), "good");
     assert_eq!(roll_back("app/moved"), "first");
     admin.expect("secret rollback app/moved", 5, &["secret activate"]);
+}
+
+#[tokio::test]
+async fn a_guess_among_several_versions_needs_a_confirmation() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (admin, root) = (Cli::administrator(&cluster), Vault::root(&cluster));
+    // History does not know which versions of an import were active.
+    for number in 1..=3 {
+        let request = root.request("POST", "secret/data/db");
+        let request = request.body(json!({"data": {"number": number}}).to_string());
+        send(request.header(CHANGE_HEADER, "key import"))
+            .await
+            .expect(200);
+    }
+    admin.expect("secret rollback db", 2, &["secret activate db VERSION", "--yes"]);
+    admin.expect("secret rollback db --yes", 0, &["version 2 is active"]);
+    admin.succeed("secret activate db 3");
+    admin.expect("secret rollback db", 2, &["--yes"]);
+    admin.expect("rollback db", 0, &["version 2 is active"]);
 }
 
 #[tokio::test]

@@ -87,6 +87,9 @@ async fn credentials_and_mounts_are_not_revived() {
     let admin = Cli::administrator(&cluster);
     admin.succeed("auth create userpass");
     admin.expect(&undo_last(&admin), 1, &["no mount"]);
+    admin.succeed("mount create old");
+    admin.succeed("mount move old new --yes");
+    admin.expect(&undo_last(&admin), 1, &["`conclave mount move new/ old/`"]);
     admin.add_user("ada", "token_policies=web");
     admin.succeed_with(
         "api write auth/userpass/users/ada password=- token_policies=other",
@@ -134,6 +137,54 @@ async fn a_task_is_undone_whole_or_not_at_all() {
     admin.succeed("team delete web --yes");
     admin.expect(&undo_last(&admin), 0, &["would gain"]);
     assert_eq!(admin.json("team show web"), team);
+}
+
+#[tokio::test]
+async fn the_earlier_changes_of_a_restored_team_are_undone() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create userpass");
+    put(&admin, "web/db", "one");
+    let [ada, bob] = ["ada", "bob"].map(|name| admin.add_user(name, ""));
+    admin.succeed("team create web --read web/ --user ada");
+    let undo_creation = undo_last(&admin);
+    admin.succeed("team update web --user bob");
+    let undo_update = undo_last(&admin);
+    for _ in 0..2 {
+        admin.succeed("team delete web --yes");
+        admin.succeed(&undo_last(&admin));
+    }
+    admin.succeed(&undo_update);
+    bob.expect("get web/db", 4, &[]);
+    assert_eq!(ada.succeed("get web/db"), "one");
+    admin.expect(&undo_creation, 0, &["Changed 2 objects"]);
+    admin.expect("group show team-web", 3, &[]);
+
+    // No undo connects this group with the first one.
+    admin.succeed("team create web --read web/ --user ada");
+    admin.expect(&undo_creation, 1, &["`conclave team` manages it"]);
+    assert_eq!(ada.succeed("get web/db"), "one");
+}
+
+#[tokio::test]
+async fn a_restored_group_returns_to_a_time_and_a_namesake_stays() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let ada = prepare_restrictions(&admin);
+    write_group(&admin, "ops", &format!("policies=web {ada}"));
+    admin.succeed("api delete identity/group/name/ops --yes");
+    let time = start_of_last_change(&admin);
+    let undo = format!("undo --to {time} --kind group --name ops --delete-new --yes");
+    let policies = || admin.json("api read identity/group/name/ops")["data"]["policies"].take();
+    admin.succeed(&undo_last(&admin));
+    write_group(&admin, "ops", "policies=pay");
+    admin.expect(&undo, 0, &["group ops: change it back"]);
+    assert_eq!(policies(), json!(["web"]));
+
+    admin.succeed("api delete identity/group/name/ops --yes");
+    write_group(&admin, "ops", "policies=pay");
+    admin.expect(&undo, 1, &["another group has its name now"]);
+    assert_eq!(policies(), json!(["pay"]));
 }
 
 #[tokio::test]

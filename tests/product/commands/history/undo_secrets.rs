@@ -151,6 +151,50 @@ async fn a_directory_returns_to_a_time_as_far_as_it_can() {
 }
 
 #[tokio::test]
+async fn a_moved_secret_returns_to_a_time_under_any_of_its_names() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    for selected in ["a", "b", "c"] {
+        let [a, b, c] = ["a", "b", "c"].map(|directory| format!("{selected}/{directory}/db"));
+        put(&admin, &a, "good");
+        put(&admin, &a, "bad");
+        let time = start_of_last_change(&admin);
+        admin.succeed(&format!("move {a} {b} --yes"));
+        admin.succeed(&format!("move {b} {c} --yes"));
+        put(&admin, &c, "worse");
+        admin.succeed(&format!("undo --to {time} --prefix {selected}/{selected}/ --yes"));
+        assert_eq!(admin.succeed(&format!("get {a}")), "good");
+    }
+}
+
+#[tokio::test]
+async fn a_selection_that_cannot_match_is_no_success() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create approle");
+    admin.succeed("mount create team");
+    put(&admin, "team//db", "one");
+    put(&admin, "app/db", "one");
+    put(&admin, "other/db", "one");
+    let time = start_of_last_change(&admin);
+    admin.succeed("mount delete team --yes");
+    admin.succeed("mount create team");
+    admin.expect("undo --to 2200-01-01 --prefix app/", 5, &["in the future"]);
+    for (selection, code, text) in [
+        ("--prefix app/", 0, "nothing to undo since"),
+        ("--kind policy --name default", 0, "nothing to undo since"),
+        ("--prefix secret/app/", 1, "check the name"),
+        ("--kind secret --name typo", 1, "check the name"),
+        ("--kind policy --name typo", 1, "check the name"),
+        ("--kind role --mount approle", 3, "auth/approle/"),
+        ("--kind group --namespace typo", 3, "no such namespace"),
+        ("--mount team", 1, "conclave mount restore kv_"),
+    ] {
+        admin.expect(&format!("undo --to {time} {selection} --yes"), code, &[text]);
+    }
+}
+
+#[tokio::test]
 async fn an_undo_needs_the_permissions_for_all_its_steps() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
@@ -328,6 +372,7 @@ async fn an_undo_that_omits_hidden_secrets_is_incomplete() {
     let admin = Cli::administrator(&cluster);
     let all = "read list update delete";
     let editor = admin.with_rules("editor", &[("secret/+/app/K0", all), ("secret/+/own/*", all)]);
+    put(&admin, "own/db", "one");
     let id = import(&admin, 2, "new");
     let time = start_of_last_change(&admin);
     let expected = ["Changed 1 object", "objects that you may not read"];

@@ -1,7 +1,7 @@
 //! What an undo never writes or deletes, because history lacks it or because it would revive a credential or a person.
 
 use super::{Fields, UNWRITABLE_FIELDS};
-use crate::timeline::Timeline;
+use crate::timeline::{Timeline, Timelines};
 use conclave_proto::history::ConfigurationEvent;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -81,6 +81,29 @@ pub(super) fn prohibition(
             "the earlier policy has expired"
         }
         _ => return None,
+    })
+}
+
+/// The earlier and the present path of a mount, if this timeline is about one of them and the undo selects both.
+pub(super) fn mount_move<'a>(
+    timelines: &'a Timelines,
+    timeline: &'a Timeline<ConfigurationEvent>,
+) -> Option<(&'a str, &'a str)> {
+    if timeline.first().event.kind != "mount" {
+        return None;
+    }
+    let mut pairs = timelines
+        .objects
+        .iter()
+        .flat_map(|other| [(timeline, other), (other, timeline)]);
+    pairs.find_map(|(source, destination)| {
+        let (old, new) = (&source.first().event, &destination.latest().event);
+        let is_move = old.difference.before.as_ref()?.get("accessor")?
+            == new.difference.after.as_ref()?.get("accessor")?
+            && old.namespace == new.namespace
+            && source.latest().event.difference.after.is_none()
+            && destination.first().event.difference.before.is_none();
+        is_move.then_some((old.name.as_str(), new.name.as_str()))
     })
 }
 

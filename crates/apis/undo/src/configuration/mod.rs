@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `limits` | what an undo never writes or deletes |
 //! | `members` | a group's lists of members |
+//! | `lineage` | treats a restored group as the one that was deleted |
 //! | `nesting` | returns a group that is created again to its parents |
 //! | `setups` | keeps the objects of a team, an application or single sign-on together |
 //! | `access` | who gains and who loses what |
@@ -17,6 +18,7 @@ mod execution;
 mod exposure;
 mod graph;
 mod limits;
+mod lineage;
 mod members;
 mod nesting;
 mod order;
@@ -24,6 +26,7 @@ mod setups;
 
 pub(super) use access::access_changes;
 pub(super) use execution::execute;
+pub(super) use lineage::join_restored_groups;
 pub(super) use order::order_writes;
 
 use super::{
@@ -51,7 +54,7 @@ const UNWRITABLE_FIELDS: [&str; 2] = ["alias", "aliases"];
 const GRANTING_LISTS: [&str; 4] = ["policies", "token_policies", members::ENTITIES, members::GROUPS];
 /// These steps are sequential, and a task has no time for more.
 const OBJECTS_MAX: usize = 2_000;
-const NAME_IS_TAKEN: &str = "another group has its name now";
+const NAME_IS_TAKEN: &str = "another group has its name now; rename or delete that one first";
 
 /// What an undo does to one object.
 #[derive(Serialize)]
@@ -150,7 +153,7 @@ pub(super) async fn plan(
     if api.facts().has_token {
         nesting::examine_parents(api, timelines, &mut findings).await?;
     }
-    report.needs_token = !api.facts().has_token && !findings.is_empty();
+    report.needs_token |= !api.facts().has_token && !findings.is_empty();
 
     let successor_ids: Vec<String> = findings
         .iter()
@@ -162,11 +165,25 @@ pub(super) async fn plan(
         .flat_map(|members| members.added.keys())
         .map(String::as_str)
         .collect();
+    let mut taken_names = BTreeSet::new();
+    for (finding, timeline) in findings.iter().zip(&timelines.objects) {
+        if finding.obstacles.iter().any(|reason| reason == NAME_IS_TAKEN) {
+            let before = timeline.first().event.difference.before.as_ref();
+            let name = before.and_then(|fields| fields.get("name")?.as_str());
+            taken_names.insert((timeline.latest().event.namespace.as_deref(), name));
+        }
+    }
     let mut new_objects = Vec::new();
     for (finding, timeline) in findings.iter_mut().zip(&timelines.objects) {
         let latest = timeline.latest();
         let is_successor = |path: &String| successor_ids.iter().any(|id| path.ends_with(id));
-        if latest.event.path.as_ref().is_some_and(is_successor)
+        // Deleting it would leave no group with that name.
+        let has_taken_name = latest.event.kind == "group"
+            && taken_names.contains(&(
+                latest.event.namespace.as_deref(),
+                Some(latest.event.name.as_str()),
+            ));
+        if (has_taken_name || latest.event.path.as_ref().is_some_and(is_successor))
             && timeline.first().event.difference.before.is_none()
         {
             *finding = Finding::default();
@@ -297,6 +314,20 @@ async fn examine(
     let (Some(namespace), Some(path)) = (&event.namespace, &event.path) else {
         return Ok(Finding::impossible(limits::MOUNT_IS_GONE));
     };
+    if let Some((from, to)) = limits::mount_move(timelines, timeline) {
+        // A move has an event for each path, and is listed once.
+        let option = if namespace.is_empty() {
+            String::new()
+        } else {
+            format!(" --namespace {namespace}")
+        };
+        return Ok(match current {
+            None => Finding::impossible(&format!(
+                "`conclave mount move {to} {from}{option}` moves it back"
+            )),
+            Some(_) => Finding::default(),
+        });
+    }
     if let Some(reason) = limits::prohibition(timeline, path, current.as_ref(), target.as_ref()) {
         return Ok(Finding::impossible(reason));
     }

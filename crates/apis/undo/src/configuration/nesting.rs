@@ -3,7 +3,9 @@
 //! The group gets a new ID. Until it has one, the steps of its parents list it by its former ID.
 
 use super::{
-    Fields, Finding, ObjectStep, examine, list_of,
+    Fields, Finding, ObjectStep, examine,
+    lineage::is_restored,
+    list_of,
     members::{GROUPS, LISTS, NetChanges},
     narrowed, without,
 };
@@ -60,9 +62,6 @@ pub(super) fn is_successor(timelines: &Timelines, deletion: &ConfigurationEvent,
         all.filter(|timeline| timeline.first().event.kind == "group")
     };
     let find = |id: &str| groups().find(|timeline| group_id(&timeline.latest().event).as_deref() == Some(id));
-    let is_restored = |timeline: &Timeline<ConfigurationEvent>| {
-        timeline.first().event.difference.before.is_none() && timeline.first().change.is_undo
-    };
     let deleted_id = group_id(deletion).unwrap_or_default();
     let has_lost_it = |timeline: &Timeline<ConfigurationEvent>| {
         let mut changes = timeline
@@ -85,9 +84,9 @@ pub(super) fn is_successor(timelines: &Timelines, deletion: &ConfigurationEvent,
             .is_some_and(|ids| ids.contains(id)),
     };
     let timeline = find(group["id"].as_str().unwrap_or_default());
-    timeline
-        .is_some_and(|timeline| is_restored(timeline) && timeline.0.iter().all(|entry| entry.change.is_undo))
-        && strings(&group["parent_group_ids"]).iter().all(is_former_parent)
+    timeline.is_some_and(|timeline| {
+        is_restored(timeline) && timeline.0.iter().all(|entry| entry.change.is_undo())
+    }) && strings(&group["parent_group_ids"]).iter().all(is_former_parent)
 }
 
 /// The IDs by which parents list the groups that these steps create.

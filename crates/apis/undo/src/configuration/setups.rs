@@ -27,12 +27,28 @@ pub(super) fn keep_together(timelines: &Timelines, findings: &mut [Finding]) {
                     && path.is_some_and(|path| owned_paths.contains(&path)))
         };
         let is_left_out = |timeline| is_part(timeline) && timeline.selected().next().is_some();
+        // The selected events do not reach a group that a later change created in place of the deleted one.
+        let is_replaced = |timeline: &Timeline<ConfigurationEvent>| {
+            let latest = timeline.latest();
+            is_part(timeline)
+                && latest.event.kind == "group"
+                && latest.event.difference.after.is_none()
+                && !latest.is_selected
+                && timelines.other_objects.iter().any(|other| {
+                    let event = &other.latest().event;
+                    is_part(other)
+                        && event.kind == "group"
+                        && event.name == latest.event.name
+                        && event.difference.after.is_some()
+                })
+        };
         let mut parts: Vec<&mut Finding> = findings
             .iter_mut()
             .zip(&timelines.objects)
             .filter_map(|(finding, timeline)| is_part(timeline).then_some(finding))
             .collect();
         if !timelines.other_objects.iter().any(is_left_out)
+            && !timelines.objects.iter().any(is_replaced)
             && parts
                 .iter()
                 .all(|part| !part.is_conflict && part.obstacles.is_empty())

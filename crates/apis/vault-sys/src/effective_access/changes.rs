@@ -102,9 +102,9 @@ pub(super) async fn evaluate(
         ];
         affected.holders.retain(|(holder, _)| holder.id != old.path);
         let name = new.path.rsplit('/').next().unwrap_or_default();
-        affected
-            .holders
-            .push((holder("application", &new.path, name), logins));
+        let is_user = new.path.rsplit('/').nth(1) == Some("users");
+        let kind = if is_user { "login" } else { "application" };
+        affected.holders.push((holder(kind, &new.path, name), logins));
     }
     let linked_ids = affected.add_link(evaluator, &query.link).boxed().await?;
     if let Some(alias_id) = &query.unlink {

@@ -29,7 +29,14 @@ pub(super) fn summarize(difference: &ObjectDifference) -> String {
             });
             let fields: BTreeSet<&str> = fields
                 .chain(&difference.secret_fields)
-                .map(String::as_str)
+                // A policy's own text is its field `policy`.
+                .map(|field| {
+                    if field == "policy" {
+                        "rules"
+                    } else {
+                        field.as_str()
+                    }
+                })
                 .collect();
             parts.extend(list(fields).map(|fields| format!("{fields} changed")));
         }
@@ -105,6 +112,10 @@ mod tests {
         assert_eq!(
             summary(json!({"before": before, "after": after, "secret_fields": ["password"]})),
             "policies b, c added; policy a removed; password, ttl changed"
+        );
+        assert_eq!(
+            summary(json!({"before": {"policy": "a"}, "after": {"policy": "b"}})),
+            "rules changed"
         );
         assert_eq!(summary(json!({"after": before})), "created; policy a added");
         assert_eq!(summary(json!({"before": before, "members": members})), "deleted");
