@@ -267,7 +267,9 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         commitments.add(commitment)
         proven.append((number, time))
         seen.append((count if secret else number, time, place, leaf, before))
-    about = "{} to {}".format(*dates_of(head)) + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
+    start, end = dates_of(head)
+    about = f"{start or 'the start'} to {'the end' if end == float('inf') else end}"
+    about += "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
     if key_calls:
         about += f" ({len(key_calls)} are uses of keys and count {sum(key_calls)} calls; a window's last calls may be uncounted)"
     if window_reads:

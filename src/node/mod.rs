@@ -140,7 +140,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
     if !is_optimized() {
         tracing::warn!(target: LOG_TARGET, "This is an unoptimized build. {UNOPTIMIZED_ADVICE}");
     }
-    open_files::ensure_limit(&config).map_err(RunError::Start)?;
+    open_files::ensure_limit(&source, &config).map_err(RunError::Start)?;
     let mut signals = Signals::register().map_err(|error| RunError::Start(error.to_string()))?;
     // The node may wait here for another member's copy of an audit file.
     let options = cluster_options(&config, Arc::default());

@@ -6,8 +6,8 @@
 //! Invariant: even at `limits.connections`, enough descriptors remain for the node itself. A node whose hard
 //! limit is too low for that reduces the default, or does not start.
 
-use super::LOG_TARGET;
-use conclave_config::{Config, LimitsSection};
+use super::{ConfigSource, LOG_TARGET};
+use conclave_config::{Config, LimitsSection, is_set};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most descriptors that a node uses apart from client connections: 512 table files for each of three
@@ -18,13 +18,18 @@ const NODE_DESCRIPTORS: u64 = 3 * 512 + 256 + 768;
 const DEFAULT_CONNECTIONS_MIN: usize = 4_096;
 
 /// Raises the limit, and fails if it is too low for the configuration.
-pub(super) fn ensure_limit(config: &Config) -> Result<(), String> {
+pub(super) fn ensure_limit(source: &ConfigSource, config: &Config) -> Result<(), String> {
     let (limit, files_each) = (raise(), files_per_connection(config));
-    let connections = fit_default(limit, config.limits.connections, files_each);
+    let is_explicit = is_set(&source.path, &source.overrides, "limits", "connections");
+    let connections = match is_explicit.map_err(|error| error.to_string())? {
+        true => config.limits.connections,
+        false => fit_default(limit, config.limits.connections, files_each),
+    };
     check(limit, u64::try_from(connections).unwrap_or(u64::MAX), files_each)
 }
 
 /// The configured limits, with the default of `connections` reduced to fit the file descriptor limit in effect.
+/// An explicit value has passed [`ensure_limit`], so it fits.
 pub(super) fn effective_limits(config: &Config) -> LimitsSection {
     let limit = getrlimit(Resource::Nofile).current;
     let connections = fit_default(limit, config.limits.connections, files_per_connection(config));

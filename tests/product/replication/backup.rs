@@ -249,6 +249,7 @@ async fn unseal_keys_work_after_recovery_and_restore() {
     let output = assert_success(run(&cluster, &["cluster", "recover", "--yes", "--config", &config]).await);
     let printed = String::from_utf8([output.stderr, output.stdout].concat()).expect("text");
     assert_eq!(printed.matches("tokens and keys:").count(), 1, "{printed}");
+    assert!(printed.contains("`conclave restore join "), "{printed}");
     cluster.spawn(0);
     assert_eq!(cluster.unseal().await, shares);
     wait_for_audit_entry(&cluster, "recovery of cluster").await;

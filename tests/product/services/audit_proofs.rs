@@ -642,6 +642,36 @@ async fn status_reports_a_log_that_is_full_because_pruning_is_paused() {
     assert!(error.contains("`conclave status` shows the cause"), "{error}");
 }
 
+/// A restored or growing cluster archives bundles before its other nodes have joined.
+#[tokio::test]
+async fn a_bundle_without_a_quorum_needs_a_later_one_with_a_quorum() {
+    let auditor = Auditor::with_history().await;
+    let folder = auditor.cluster.path().join("archive");
+    let archive = ["audit", "archive", folder.to_str().expect("a path in UTF-8")];
+    for _ in 0..2 {
+        auditor.cluster.succeed(&archive);
+    }
+    let remove_node_signatures = |path: PathBuf| {
+        let mut bundle = Bundle::read(path);
+        let note = bundle.lines[0]["checkpoint"].as_str().expect("a note");
+        let is_kept = |line: &&str| !(line.starts_with('—') && line.contains("/node-"));
+        let note: String = note.split_inclusive('\n').filter(is_kept).collect();
+        bundle.lines[0]["checkpoint"] = note.into();
+        bundle.write();
+    };
+    let mut bundles = files(&folder, "bundle");
+    remove_node_signatures(bundles.remove(0));
+    auditor.verify_archive(&folder);
+
+    remove_node_signatures(bundles.pop().expect("there are two"));
+    let refused = auditor
+        .cluster
+        .run(&["audit", "verify", archive[2], "--key", &auditor.keys]);
+    assert_eq!(refused.status.code(), Some(5), "{refused:?}");
+    let stderr = String::from_utf8_lossy(&refused.stderr);
+    assert!(stderr.contains("no later bundle confirms it"), "{stderr}");
+}
+
 /// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and
 /// cannot remove the last entries undetected.
 #[tokio::test]

@@ -54,6 +54,12 @@ pub fn load(path: &Path, overrides: &[Override]) -> Result<Config, ConfigError> 
     parse(path, &text::read(path, FILE_LIMIT_BYTES)?, overrides)
 }
 
+/// Whether the file or an override sets `key` in `section`, even if only to its default.
+pub fn is_set(path: &Path, overrides: &[Override], section: &str, key: &str) -> Result<bool, ConfigError> {
+    let (table, _) = merge(path, &text::read(path, FILE_LIMIT_BYTES)?, overrides)?;
+    Ok(table.get(section).and_then(|keys| keys.get(key)).is_some())
+}
+
 /// The defaults with `overrides`, for a command that needs only a few keys. Paths are relative to the working directory.
 pub fn load_without_file(overrides: &[Override]) -> Result<Config, ConfigError> {
     parse(Path::new(""), "", overrides)
@@ -133,6 +139,13 @@ fn every_key() -> toml::Table {
 }
 
 pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<Config, ConfigError> {
+    let (_, mut config) = merge(path, text, overrides)?;
+    config.resolve_paths(path.parent().unwrap_or(Path::new("")));
+    Ok(config)
+}
+
+/// Returns the keys that the file and the overrides set, and the resulting configuration.
+fn merge(path: &Path, text: &str, overrides: &[Override]) -> Result<(toml::Table, Config), ConfigError> {
     let malformed_error = |error: &toml::de::Error| ConfigError::Malformed {
         path: path.to_owned(),
         line: error.span().map_or(1, |span| line_at(text, span.start)),
@@ -143,8 +156,7 @@ pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<C
     for setting in overrides {
         (table, config) = apply_override(&table, setting)?;
     }
-    config.resolve_paths(path.parent().unwrap_or(Path::new("")));
-    Ok(config)
+    Ok((table, config))
 }
 
 /// Sets one key: as TOML if that gives a value of the key's type, otherwise as a string.

@@ -42,7 +42,7 @@ pub use console::ConsoleSection;
 pub use crud::CrudSection;
 pub use data_dir::create_data_dir;
 pub use layers::{ConfigError, Override, load, load_without_file, overrides_from_environment};
-pub use layers::{FILE_LIMIT_BYTES, line_at, suggested_variable};
+pub use layers::{FILE_LIMIT_BYTES, is_set, line_at, suggested_variable};
 pub use limits::LimitsSection;
 pub use outbound::{OutboundNetwork, OutboundSection};
 pub use parse_errors::{ConfigParseError, collect_parse_errors};

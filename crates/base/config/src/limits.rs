@@ -16,8 +16,8 @@ pub struct LimitsSection {
     /// get 431.
     pub header_bytes: usize,
     /// Maximum open connections. Default 13312. Further ones wait in the kernel's accept queue. If the file
-    /// descriptor limit is too low, the default is reduced to what fits, but not below 4096. With any other
-    /// value the node then does not start.
+    /// descriptor limit is too low, the default is reduced to what fits, but not below 4096. If the key is
+    /// set, the node does not start instead.
     pub connections: usize,
     /// Maximum open connections from one address. Default 512. Further ones are closed immediately. A
     /// configured proxy is exempt, but the clients that it names in PROXY headers are not.

@@ -158,7 +158,9 @@ impl Action {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Any).await?;
-                let label = MemberNames::fetch(&client, format).await.label(request.id);
+                let label = MemberNames::fetch_on_terminal(&client, format)
+                    .await
+                    .label(request.id);
                 confirmation.require(&format!("Member {label} will be removed permanently."))?;
                 let response = watch_members(
                     format,
@@ -176,7 +178,9 @@ impl Action {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Voter).await?;
-                let label = MemberNames::fetch(&client, format).await.label(request.id);
+                let label = MemberNames::fetch_on_terminal(&client, format)
+                    .await
+                    .label(request.id);
                 confirmation.require(&format!(
                     "Member {label} will be removed permanently and replaced."
                 ))?;
@@ -287,7 +291,25 @@ async fn list(client: &Client, format: Format) -> Result<(), CliError> {
         );
         let lags = standbys.standbys.iter().map(standby::describe);
         [table].into_iter().chain(lags).collect::<Vec<_>>().join("\n")
-    })
+    })?;
+    let leader = members
+        .members
+        .iter()
+        .find(|member| members.leader_id == Some(member.id));
+    if let Some(leader) = leader.filter(|_| format == Format::Text && !has_progress(&members)) {
+        format.print_stderr(&format!(
+            "Only the leader, {}, knows the members' progress. To see it, add the leader's API address to --addresses.",
+            leader.name
+        ));
+    }
+    Ok(())
+}
+
+fn has_progress(members: &ClusterMembers) -> bool {
+    members
+        .members
+        .iter()
+        .any(|member| member.matched_index.is_some())
 }
 
 /// The JSON output of `cluster list`.
@@ -303,12 +325,6 @@ struct MemberList<'a> {
 /// progress.
 async fn best_member_list(client: &Client) -> Result<ClusterMembers, ClientError> {
     let first_list = client.members().await?;
-    let has_progress = |members: &ClusterMembers| {
-        members
-            .members
-            .iter()
-            .any(|member| member.matched_index.is_some())
-    };
     if has_progress(&first_list) {
         return Ok(first_list);
     }
@@ -411,17 +427,25 @@ async fn confirmed_members(client: &Client, timeout: Duration) -> Result<Cluster
     Err(ClientError::Unavailable(reason.to_owned()))
 }
 
-/// The members' names, for a user at a terminal. Scripts get bare IDs.
+/// The members' names, for text output.
 struct MemberNames(Vec<MemberEntry>);
 
 impl MemberNames {
     /// A failed request only leaves the names out.
     async fn fetch(client: &Client, format: Format) -> Self {
-        if format == Format::Json || !io::stdout().is_terminal() {
+        if format == Format::Json {
             return Self(Vec::new());
         }
         let members = client.with_timeout(POLL_TIMEOUT).members().await;
         Self(members.map(|list| list.members).unwrap_or_default())
+    }
+
+    /// For released output, from which scripts may read the bare ID.
+    async fn fetch_on_terminal(client: &Client, format: Format) -> Self {
+        match io::stdout().is_terminal() {
+            true => Self::fetch(client, format).await,
+            false => Self(Vec::new()),
+        }
     }
 
     fn label(&self, id: u64) -> String {

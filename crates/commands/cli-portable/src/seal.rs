@@ -218,6 +218,11 @@ fn generate_key(file: &Path, format: Format) -> Result<(), CliError> {
     })
 }
 
+/// A restore accepts only backups that the saved keys verify.
+const SAVE_AUDIT_KEYS: &str = "New backups and checkpoints are signed with a new key. Save it now, or you cannot verify and restore them: \
+     `conclave audit key >> conclave-cluster/audit-keys.txt`. Give it to your auditors too. The old seal key still decrypts \
+     old backups, so if it leaked, rotate the secrets themselves.";
+
 async fn rotate_after_leak(client: &Client, format: Format) -> Result<SealStatus, CliError> {
     let status = client
         .seal_rotate_after_leak()
@@ -229,6 +234,7 @@ async fn rotate_after_leak(client: &Client, format: Format) -> Result<SealStatus
              run `conclave seal rekey` (or remove its slot), and then this command again.",
             status.seal_key_id.as_deref().unwrap_or("?")
         );
+        format.print_stderr(SAVE_AUDIT_KEYS);
     }
     Ok(status)
 }

@@ -92,7 +92,7 @@ impl EncryptedKeyring {
         let lock = lock.ok_or_else(|| format!("seal key {id} has no slot for unseal keys"))?;
         if let Some(foreign) = shares.iter().position(|share| !lock.key_info().contains(share)) {
             return Err(format!(
-                "unseal key {} does not belong to seal key {id}",
+                "unseal key {} does not belong to seal key {id} (a backup needs the keys that the cluster had when it was taken)",
                 foreign + 1
             ));
         }

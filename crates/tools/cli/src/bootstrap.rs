@@ -8,8 +8,9 @@ mod seal_key;
 pub(crate) use credentials::{CredentialCounts, CredentialOptions, CredentialRetention};
 pub(crate) use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck, read_unseal_keys, slots_to_json};
 
-use super::{CliError, config::ConfigOptions, output::Format};
+use super::{CliError, config::ConfigOptions, location::shell_word, output::Format};
 use conclave_backup::SkippedBackup;
+use conclave_cli_init::restored_archive;
 use conclave_cluster::disaster_recovery::{RecoveryNode, RestoreReport};
 use conclave_config::{self as config, Config, create_data_dir};
 use conclave_types::time::format_time_ms;
@@ -47,7 +48,7 @@ pub(crate) fn prepare_bootstrap(
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
                 format!(
-                    "completed an interrupted run: created cluster {cluster_id} on this node\n{NEXT_STEPS}"
+                    "completed an interrupted run: created cluster {cluster_id} on this node\n{PUBLIC_ADDRESS_NOTICE}\n{MANUAL_STEPS}"
                 )
             })?;
             Ok(None)
@@ -75,9 +76,39 @@ pub(crate) fn report(
     restore_report: &RestoreReport,
     seal: &SealCheck,
     counts: &CredentialCounts,
+    source: &ConfigOptions,
     format: Format,
 ) -> Result<(), CliError> {
-    print_report(restore_report, seal, counts, "", &[], format)
+    let steps = match config::load(&source.file, &source.overrides()) {
+        Ok(config) => recovery_steps(&config, &restore_report.cluster_id.to_string()),
+        Err(_) => MANUAL_STEPS.to_owned(),
+    };
+    print_report(restore_report, seal, counts, "", &[], &steps, format)
+}
+
+/// The steps after a recovery. The archive is the one that `conclave restore join` chooses on the other hosts.
+fn recovery_steps(config: &Config, cluster_id: &str) -> String {
+    let start = match &config.audit.archive {
+        Some(archive) => format!(
+            "Set audit.archive to {:?}, because the old archive may have entries that this node lacks. Start this node",
+            restored_archive(&archive.to_string_lossy(), cluster_id)
+        ),
+        None => "Start this node".to_owned(),
+    };
+    format!(
+        "{start}, {}.\nFor a cluster that `conclave init` does not manage: {MANUAL_STEPS}",
+        join_steps(config, cluster_id)
+    )
+}
+
+/// The commands that add the other nodes to the new cluster on this one.
+pub(crate) fn join_steps(config: &Config, cluster_id: &str) -> String {
+    let address = config.advertised_address().unwrap_or_default();
+    format!(
+        "run `conclave restore join {cluster_id} --from {}` on any remaining host (with --yes if there is no terminal), and \
+         then `conclave restore finish {cluster_id}` on the workstation",
+        shell_word(&format!("{}={address}", config.node_name))
+    )
 }
 
 /// Like [`report`], and adds the credentials to the text, and the files that `--latest` passed over to the JSON.
@@ -88,7 +119,15 @@ pub(crate) fn report_with_skipped(
     skipped: &[SkippedBackup],
     format: Format,
 ) -> Result<(), CliError> {
-    print_report(restore_report, seal, counts, &counts.to_text(), skipped, format)
+    print_report(
+        restore_report,
+        seal,
+        counts,
+        &counts.to_text(),
+        skipped,
+        MANUAL_STEPS,
+        format,
+    )
 }
 
 fn print_report(
@@ -97,6 +136,7 @@ fn print_report(
     counts: &CredentialCounts,
     counts_text: &str,
     skipped: &[SkippedBackup],
+    steps: &str,
     format: Format,
 ) -> Result<(), CliError> {
     let cluster_id = restore_report.cluster_id.to_string();
@@ -126,12 +166,12 @@ fn print_report(
         if let Some(path) = set_aside {
             text += &format!("the node's previous data was moved to {path}\n");
         }
-        text + NEXT_STEPS
+        format!("{text}{PUBLIC_ADDRESS_NOTICE}\n{steps}")
     })
 }
 
 /// The public address is encrypted, and a restore may lack the key, so this cannot print it.
-const NEXT_STEPS: &str = "Share links and logins keep using any public address, which `conclave cluster show` prints. If it does not lead to \
-                    this cluster, change it once the node runs: conclave cluster update --public-address HOST:PORT\n\
-                    Stop the other nodes and empty their data directories. Then start this node and the others, and add them one by one: \
+const PUBLIC_ADDRESS_NOTICE: &str = "Share links and logins keep using any public address, which `conclave cluster show` prints. If it does not lead to \
+                    this cluster, change it once the node runs: conclave cluster update --public-address HOST:PORT";
+const MANUAL_STEPS: &str = "Stop the other nodes and empty their data directories. Then start this node and the others, and add them one by one: \
                     conclave cluster add NAME, conclave cluster promote NAME";

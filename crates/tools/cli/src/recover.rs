@@ -76,7 +76,7 @@ impl Recover {
         drop(progress);
         let (seal, counts, date_ms) = review_outcome.expect("a recovery is reviewed before it takes effect");
         restore_report.time_ms = date_ms;
-        bootstrap::report(&restore_report, &seal, &counts, format)
+        bootstrap::report(&restore_report, &seal, &counts, &self.source, format)
     }
 }
 

@@ -236,7 +236,7 @@ impl Repair {
         if format == Format::Json {
             format.print(&json!({"lost": ranges}), String::new)?;
         }
-        bootstrap::report(&restore_report, &seal, &counts, format)
+        bootstrap::report(&restore_report, &seal, &counts, &self.source, format)
     }
 }
 

@@ -57,25 +57,30 @@ async fn start() -> TestCluster {
 #[tokio::test]
 async fn a_connection_limit_above_the_open_file_limit_fails_at_startup() {
     let cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
-    let started = tokio::process::Command::new("sh")
-        .args([
-            "-c",
-            "ulimit -n 1024 && exec \"$0\" server --config \"$1\"",
-            *BINARY,
-        ])
-        .arg(&cluster.node(0).config)
-        .kill_on_drop(true)
-        .output();
-    let ended = timeout(TIMEOUT, started)
-        .await
-        .expect("it finishes")
-        .expect("it ran");
-    let stderr = String::from_utf8_lossy(&ended.stderr);
-    assert!(!ended.status.success(), "{stderr}");
-    assert!(
-        stderr.contains("limits.connections: 4096 connections"),
-        "{stderr}"
-    );
+    // Only the default is reduced, and not an explicit value that equals it.
+    let cases: [(&[&str], u32); 2] = [(&[], 4_096), (&["--set", "limits.connections=13312"], 13_312)];
+    for (options, connections) in cases {
+        let started = tokio::process::Command::new("sh")
+            .args([
+                "-c",
+                "ulimit -n 1024 && exec \"$0\" server --config \"$@\"",
+                *BINARY,
+            ])
+            .arg(&cluster.node(0).config)
+            .args(options)
+            .kill_on_drop(true)
+            .output();
+        let ended = timeout(TIMEOUT, started)
+            .await
+            .expect("it finishes")
+            .expect("it ran");
+        let stderr = String::from_utf8_lossy(&ended.stderr);
+        assert!(!ended.status.success(), "{stderr}");
+        assert!(
+            stderr.contains(&format!("limits.connections: {connections} connections")),
+            "{stderr}"
+        );
+    }
 }
 
 const IN_FLIGHT_PER_PRINCIPAL: usize = 2;

@@ -140,7 +140,18 @@ async fn membership_output_uses_the_terms_of_raft() {
     let members = cluster.succeed(&["cluster", "list"]);
     let headings: Vec<&str> = members.split_whitespace().take(5).collect();
     assert_eq!(headings, ["ID", "NAME", "ADDRESS", "ROLE", "LOG-INDEX"]);
-    let follower = format!("node-{}", (cluster.leader().await + 1) % cluster.len() + 1);
+    let position = (cluster.leader().await + 1) % cluster.len();
+    eventually("a follower names the leader", TIMEOUT, async || {
+        let output = cluster.run(&["cluster", "list", "--addresses", &cluster.api(position)]);
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        stderr
+            .contains("Only the leader, node-")
+            .then_some(())
+            .ok_or(stderr)
+    })
+    .await;
+    let follower = format!("node-{}", position + 1);
     let transfer = cluster.succeed(&["cluster", "transfer", &follower]);
+    assert!(transfer.starts_with(&format!("{follower} (ID ")), "{transfer}");
     assert!(transfer.ends_with(" is now the leader\n"), "{transfer}");
 }

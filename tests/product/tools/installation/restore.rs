@@ -51,7 +51,8 @@ fn three_nodes_get_back_their_data_revocations_archive_and_backups() {
     ] {
         site.expect(line, 0, "");
     }
-    site.expect(&format!("{RESTORE} --yes"), 5, "stop it");
+    site.expect(&format!("{RESTORE} saved.backup"), 2, "saved.backup of ");
+    site.expect(&format!("{RESTORE} --yes saved.backup"), 5, "stop it");
     stop_all(&mut site);
     let id = restore(&site, "saved.backup", "saved.backup of ");
     let text = site.expect(&format!("{RESTORE} saved.backup"), 5, "an earlier run");
@@ -158,6 +159,27 @@ fn a_restore_keeps_old_data_resumes_and_works_a_second_time() {
             .iter()
             .all(|name| site.path(&format!("node-1/data/{name}/state")).exists())
     );
+}
+
+#[test]
+fn a_backup_from_before_a_leak_needs_the_old_keys_and_gets_a_warning() {
+    let mut site = Site::new(1);
+    site.init(WITH_PROGRAM);
+    site.start("node-1");
+    site.expect("init finish", 6, "verified");
+    site.expect("backup -o old.backup", 0, "");
+    site.expect(
+        "seal replace-keys --after-leak --unseal-keys conclave-cluster/recovery-keys --output new-keys",
+        0,
+        "conclave audit key >> conclave-cluster/audit-keys.txt",
+    );
+    let keys_file = "conclave-cluster/audit-keys.txt";
+    let keys = [site.read(keys_file), site.run("audit key").stdout].concat();
+    fs::write(site.path(keys_file), keys).expect("a file");
+    stop_all(&mut site);
+    let line = "restore rehearse old.backup --unseal-keys new-keys";
+    let text = site.expect(line, 5, "the keys that the cluster had");
+    assert!(text.contains("was replaced with --after-leak"), "{text}");
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 mod attempt;
 mod journal;
 
-use super::{init::read_pgp_key, query_seal, read_keys, test_unseal_keys};
+use super::{SAVE_AUDIT_KEYS, init::read_pgp_key, query_seal, read_keys, test_unseal_keys};
 use crate::{CliError, connection::Connection, output::Format};
 use attempt::{Attempt, INIT_PATH};
 use clap::{Args, value_parser};
@@ -236,6 +236,9 @@ impl ReplaceKeys {
             format.warn("the other nodes seal themselves; run `conclave seal unseal` with the new keys now");
         }
         format.print_stderr("Next, give each line to a different person, delete the file, and take a backup. Earlier backups need the old keys.");
+        if self.after_leak {
+            format.print_stderr(SAVE_AUDIT_KEYS);
+        }
         Ok(())
     }
 

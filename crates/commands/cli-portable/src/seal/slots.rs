@@ -314,7 +314,14 @@ async fn submit_keys<T>(
     if let Some(path) = file {
         let text = read_keys(Some(path).filter(|path| *path != Path::new("-")))?;
         let keys = text.lines().map(credential::trim).filter(|key| !key.is_empty());
-        return Ok(send(keys.map(str::to_owned).collect()).await?);
+        let response = send(keys.map(str::to_owned).collect()).await;
+        return Ok(response.map_err(|error| match error {
+            // The error's own prefix says the same.
+            ClientError::Invalid(reason) => {
+                ClientError::Invalid(reason.trim_start_matches("invalid request: ").to_owned())
+            }
+            error => error,
+        })?);
     }
     let mut latest = send(Vec::new()).await?;
     while let Some(KeysEntered {

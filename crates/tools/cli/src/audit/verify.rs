@@ -9,7 +9,7 @@ use crate::{
 };
 use clap::Args;
 use conclave_audit::{
-    Archive, Checkpoint, ExportedSelection, Fault, KEY_COUNTS_NOTICE, KeyUseTotals, Mirror,
+    Archive, Checkpoint, CheckpointError, ExportedSelection, Fault, KEY_COUNTS_NOTICE, KeyUseTotals, Mirror,
     READ_COUNTS_NOTICE, Report, VerifyError, continuation_fault, format_time_ms, root_from_stored_bundles,
     verify_bundles_in,
 };
@@ -112,10 +112,12 @@ impl Verify {
         };
         let progress = Progress::start(format, "verifying".to_owned());
         let storage = self.storage.open(&self.bundle)?;
-        let mut reports = if is_directory(&storage, &["bundle"])? {
+        let is_archive = is_directory(&storage, &["bundle"])?;
+        let mut reports = if is_archive {
             vec![self.verify_archive(&storage, previous.as_ref(), &progress)?]
         } else {
-            self.verify_file(&storage, previous.as_ref())?
+            self.verify_file(&storage, &self.key, previous.as_ref())
+                .map_err(|error| file_error(&storage, error))?
         };
         self.apply_options(&mut reports)?;
         drop(progress);
@@ -127,15 +129,18 @@ impl Verify {
             }
             Format::Text => write_line(&describe_all(&reports))?,
         }
-        match reports.iter().map(|report| report.faults.len()).sum::<usize>() {
-            0 => Ok(()),
-            1 => Err(CliError::Invalid(
-                "verification failed: the bundle has a fault".to_owned(),
-            )),
-            fault_count => Err(CliError::Invalid(format!(
-                "verification failed: the bundle has {fault_count} faults"
-            ))),
-        }
+        let faults = match reports.iter().map(|report| report.faults.len()).sum::<usize>() {
+            0 => return Ok(()),
+            1 => "a fault".to_owned(),
+            fault_count => format!("{fault_count} faults"),
+        };
+        Err(CliError::Invalid(match is_archive {
+            true => format!(
+                "verification failed: the archive has {faults}. `conclave audit check` rewrites missing entries that the \
+                 cluster still has"
+            ),
+            false => format!("verification failed: the bundle has {faults}"),
+        }))
     }
 
     /// Applies `--mirror`, `--allow-partial` and `--allow-lost`.
@@ -165,18 +170,19 @@ impl Verify {
         Ok(())
     }
 
-    fn verify_file(&self, file: &Storage, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
-        let reader = file.open().map_err(VerifyError::from);
-        let reports = reader
-            .and_then(|mut reader| verify_bundles_in(&mut reader, &self.key, previous, self.allow_pruned));
-        reports.map_err(|error| match error {
-            // A failed request says nothing about the bundle.
-            VerifyError::File(error) if file.is_bucket() => storage_error(file, &error),
-            error => CliError::Invalid(format!("{}: {error}", file.address())),
-        })
+    fn verify_file(
+        &self,
+        file: &Storage,
+        keys: &[String],
+        previous: Option<&Checkpoint>,
+    ) -> Result<Vec<Report>, VerifyError> {
+        verify_bundles_in(&mut file.open()?, keys, previous, self.allow_pruned)
     }
 
     /// Verifies each bundle in the directory, and that each extends the previous one.
+    ///
+    /// A bundle from before nodes joined lacks a quorum of the given keys. It is accepted if a later one has a quorum, because
+    /// that one's root covers the same entries.
     fn verify_archive(
         &self,
         storage: &Storage,
@@ -185,12 +191,25 @@ impl Verify {
     ) -> Result<Report, CliError> {
         let bundles = Archive::in_storage(storage.clone(), false).bundle_files();
         let bundles = bundles.map_err(|error| storage_error(storage, &error))?;
+        let log_keys: Vec<String> = self.key.iter().filter(|key| is_log_key(key)).cloned().collect();
         let mut together: Option<Report> = None;
+        let mut unconfirmed: Vec<(Checkpoint, String)> = Vec::new();
         for (index, bundle) in bundles.iter().enumerate() {
             progress.set_position(index as u64, bundles.len() as u64);
             progress.set_message(format!("verifying {}", bundle.address()));
             let before = together.as_ref().map(|together| &together.checkpoint);
-            let mut reports = self.verify_file(bundle, before)?;
+            let (mut reports, missing_quorum) = match self.verify_file(bundle, &self.key, before) {
+                Ok(reports) => (reports, None),
+                Err(error @ VerifyError::Checkpoint(CheckpointError::Unsigned { .. })) => {
+                    let reason = format!("{}: {error}", bundle.address());
+                    match self.verify_file(bundle, &log_keys, before) {
+                        Ok(reports) => (reports, Some(reason)),
+                        Err(VerifyError::Checkpoint(_)) => return Err(CliError::Invalid(reason)),
+                        Err(error) => return Err(file_error(bundle, error)),
+                    }
+                }
+                Err(error) => return Err(file_error(bundle, error)),
+            };
             let part = reports
                 .pop()
                 .filter(|part| part.leaves.is_some() && reports.is_empty());
@@ -198,10 +217,20 @@ impl Verify {
                 let reason = "this bundle is not part of an archive; verify it separately";
                 return Err(CliError::Invalid(format!("{}: {reason}", bundle.address())));
             };
+            match missing_quorum {
+                Some(reason) => unconfirmed.push((report.checkpoint.clone(), reason)),
+                None => unconfirmed.retain(|(earlier, _)| !confirms(&report.checkpoint, earlier)),
+            }
             together = Some(match together {
                 Some(before) => before.followed_by(report),
                 None => report,
             });
+        }
+        if let Some((_, reason)) = unconfirmed.first() {
+            return Err(CliError::Invalid(format!(
+                "{reason}, and no later bundle confirms it. If nodes have just joined, verify again after the next checkpoint \
+                 is archived. If nodes were replaced, add the new output of `conclave audit key`"
+            )));
         }
         let mut report =
             together.ok_or_else(|| CliError::Invalid("the directory contains no audit bundle".to_owned()))?;
@@ -232,6 +261,32 @@ impl Verify {
         }
         Ok(report)
     }
+}
+
+fn file_error(file: &Storage, error: VerifyError) -> CliError {
+    match error {
+        // A failed request says nothing about the bundle.
+        VerifyError::File(error) if file.is_bucket() => storage_error(file, &error),
+        error => CliError::Invalid(format!("{}: {error}", file.address())),
+    }
+}
+
+/// Whether a verifier key is named `conclave/LOG`, unlike a node's `conclave/LOG/NODE`.
+fn is_log_key(key: &str) -> bool {
+    key.split_once('+')
+        .is_some_and(|(name, _)| name.matches('/').count() == 1)
+}
+
+/// Whether `later` agrees with what `earlier` states besides its root, which the consistency proofs cover. Otherwise one node
+/// could excuse missing entries, or shift their dates.
+fn confirms(later: &Checkpoint, earlier: &Checkpoint) -> bool {
+    earlier.roots.first <= later.roots.first
+        && earlier.roots.gone_until_ms <= later.roots.gone_until_ms
+        && earlier.lost.iter().all(|range| later.lost.contains(range))
+        && later
+            .calendar
+            .corrections()
+            .starts_with(earlier.calendar.corrections())
 }
 
 /// Returns the problem if an archive does not extend an earlier checkpoint.

@@ -147,7 +147,7 @@ impl BackupSource {
         for file in &latest.before_restarts {
             format.print_stderr(&format!(
                 "Warning: the whole cluster was restarted after {}. If a snapshot of its volumes was started instead, that \
-                 file is the original's newest backup.",
+                 file is the original's newest backup: name it to use it. After an ordinary restart, there is nothing to do.",
                 file.address()
             ));
         }

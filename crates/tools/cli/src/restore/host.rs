@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     CliError,
-    bootstrap::CredentialRetention,
+    bootstrap::{CredentialRetention, join_steps},
     input::Confirmation,
     install::{
         CONFIG_FILE, START_TIMEOUT, account::Account, locate, lock_directory, network, record::InstallRecord,
@@ -236,10 +236,6 @@ impl<'a> Host<'a> {
 
     fn begin(&self, plan: &str) -> Result<(), CliError> {
         report_step("plan", plan, self.format)?;
-        if !self.has_systemd && network::is_running(&self.config) {
-            let message = "the node runs without systemd; stop it, and repeat the command";
-            return Err(CliError::Invalid(message.to_owned()));
-        }
         // An interrupted run cannot be resumed without its staged data.
         if self
             .journal()
@@ -258,7 +254,13 @@ impl<'a> Host<'a> {
         self.options.confirmation.require(&format!(
             "{} will leave the present cluster {}, and serve nothing that was written after the backup.",
             self.config.node_name, self.config.cluster_name
-        ))
+        ))?;
+        // Checked last, so that an operator can see the chosen backup while the node serves.
+        if !self.has_systemd && network::is_running(&self.config) {
+            let message = "the node runs without systemd; stop it, and repeat the command";
+            return Err(CliError::Invalid(message.to_owned()));
+        }
+        Ok(())
     }
 
     fn resume(&self, journal: Journal) -> Result<(), CliError> {
@@ -343,19 +345,13 @@ impl<'a> Host<'a> {
     }
 
     fn next_steps(&self, journal: &Journal) -> String {
-        let (name, address) = match &journal.request {
-            Request::Node(..) => (
-                &self.config.node_name,
-                self.config.advertised_address().unwrap_or_default(),
+        match &journal.request {
+            Request::Node(..) => join_steps(&self.config, &journal.cluster_id),
+            Request::Join(_) => format!(
+                "repeat this command on any remaining host, and then run `conclave restore finish {}` on the workstation",
+                journal.cluster_id
             ),
-            Request::Join(peer) => (&peer.name, peer.address.as_str()),
-        };
-        format!(
-            "run `conclave restore join {id} --from {}` on any remaining host, and then `conclave restore finish {id}` on the \
-             workstation",
-            shell_word(&format!("{name}={address}")),
-            id = journal.cluster_id
-        )
+        }
     }
 
     fn step(&self, step: &DataStep) -> Result<(), CliError> {
