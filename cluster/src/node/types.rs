@@ -22,7 +22,7 @@ pub struct CommandResponse {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
     /// No quorum responded in time; the command may or may not be applied.
-    #[error("no quorum responded in time; the outcome is unknown")]
+    #[error("no majority of nodes answered in time; the outcome is unknown")]
     OutcomeUnknown,
     /// Nothing was proposed: no leader was found in time.
     #[error("no leader was found in time; nothing was done")]

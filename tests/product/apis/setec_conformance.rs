@@ -723,7 +723,7 @@ async fn outages_are_500_with_a_reason_and_retry_after() {
         match response.status {
             304 => Err("304".to_owned()),
             _ => {
-                assert_outage(&response, "no quorum");
+                assert_outage(&response, "no majority");
                 Ok(())
             }
         }
@@ -742,7 +742,7 @@ async fn outages_are_500_with_a_reason_and_retry_after() {
         ("delete-version", json!({"Name": "example", "Version": 2})),
         ("delete", json!({"Name": "missing"})),
     ] {
-        assert_outage(&setec.json(method, body).await, "no quorum");
+        assert_outage(&setec.json(method, body).await, "no majority");
     }
 }
 

@@ -158,9 +158,7 @@ impl Action {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Any).await?;
-                let label = MemberNames::fetch_on_terminal(&client, format)
-                    .await
-                    .label(request.id);
+                let label = MemberNames::fetch(&client, format).await.label(request.id);
                 confirmation.require(&format!("Member {label} will be removed permanently."))?;
                 let response = watch_members(
                     format,
@@ -178,9 +176,7 @@ impl Action {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Voter).await?;
-                let label = MemberNames::fetch_on_terminal(&client, format)
-                    .await
-                    .label(request.id);
+                let label = MemberNames::fetch(&client, format).await.label(request.id);
                 confirmation.require(&format!(
                     "Member {label} will be removed permanently and replaced."
                 ))?;
@@ -427,25 +423,17 @@ async fn confirmed_members(client: &Client, timeout: Duration) -> Result<Cluster
     Err(ClientError::Unavailable(reason.to_owned()))
 }
 
-/// The members' names, for text output.
+/// The members' names, for a user at a terminal. Scripts get bare IDs.
 struct MemberNames(Vec<MemberEntry>);
 
 impl MemberNames {
     /// A failed request only leaves the names out.
     async fn fetch(client: &Client, format: Format) -> Self {
-        if format == Format::Json {
+        if format == Format::Json || !io::stdout().is_terminal() {
             return Self(Vec::new());
         }
         let members = client.with_timeout(POLL_TIMEOUT).members().await;
         Self(members.map(|list| list.members).unwrap_or_default())
-    }
-
-    /// For released output, from which scripts may read the bare ID.
-    async fn fetch_on_terminal(client: &Client, format: Format) -> Self {
-        match io::stdout().is_terminal() {
-            true => Self::fetch(client, format).await,
-            false => Self(Vec::new()),
-        }
     }
 
     fn label(&self, id: u64) -> String {

@@ -95,10 +95,10 @@ pub enum OperationError {
     #[error("the node is sealed: {reason}; ask an unsealed node")]
     Sealed { reason: SealedReason },
     /// No leader was found in time; nothing was done.
-    #[error("no quorum responds; nothing was done")]
+    #[error("no majority of nodes answers; nothing was done")]
     NoMajority,
     /// No quorum responded in time. The command may or may not have been applied.
-    #[error("no quorum responded in time; the outcome is unknown")]
+    #[error("no majority of nodes answered in time; the outcome is unknown")]
     OutcomeUnknown,
     /// The leader's disk, or those of most voters, are below their reserve.
     #[error("no space is left on the leader's disk, or on those of most voters")]

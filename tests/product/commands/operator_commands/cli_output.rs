@@ -152,6 +152,5 @@ async fn membership_output_uses_the_terms_of_raft() {
     .await;
     let follower = format!("node-{}", position + 1);
     let transfer = cluster.succeed(&["cluster", "transfer", &follower]);
-    assert!(transfer.starts_with(&format!("{follower} (ID ")), "{transfer}");
     assert!(transfer.ends_with(" is now the leader\n"), "{transfer}");
 }
