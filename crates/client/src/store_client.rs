@@ -401,8 +401,9 @@ impl StoreClient {
     /// Activates the highest readable version below the active one. Requires `info` and `activate`. **Not idempotent**: each
     /// call goes back one more version.
     ///
-    /// The cluster does not record which versions were active before, so this may be one that was only staged. It fails if
-    /// another version is activated concurrently, except at a node that is too old for check-and-set.
+    /// Unlike `conclave secret rollback`, it does not consult history, which records the earlier active versions. So it may
+    /// activate one that was only staged, or was rolled back. It fails if another version is activated concurrently, except
+    /// at a node that is too old for check-and-set.
     pub async fn rollback(&self, name: &str) -> Result<Rollback, ClientError> {
         let secret = self.info(name).await?;
         let readable = secret
