@@ -45,15 +45,9 @@ pub(super) async fn run(node: Arc<Inner>) {
         ) {
             continue;
         }
-        // Every heartbeat changes a leader's Raft status. That matters only while the quorum is in doubt.
-        let has_quorum = node
-            .barriers
-            .staleness()
-            .is_some_and(|age| age <= node.options.staleness_bound);
-        let is_news = |now: &RaftStatus| *now != raft && !(has_quorum && same_except_heartbeats(now, &raft));
         tokio::select! {
             biased;
-            is_closed = raft_status.wait_for(is_news).map(|result| result.is_err()) => if is_closed { return },
+            is_closed = raft_status.wait_for(|now| *now != raft).map(|result| result.is_err()) => if is_closed { return },
             _ = clock_report.changed() => {}
             () = tokio::time::sleep(REFRESH_INTERVAL) => {}
         }
@@ -74,18 +68,6 @@ fn same_topology(first: &RaftStatus, other: &RaftStatus) -> bool {
     same_leader_and_members(first, other)
         && (first.term, &first.halted, first.reverted) == (other.term, &other.halted, other.reverted)
         && members.all(|(first, other)| first.voter == other.voter && first.record == other.record)
-}
-
-/// Whether at most the time since each member's last response differs.
-fn same_except_heartbeats(first: &RaftStatus, other: &RaftStatus) -> bool {
-    let without_heartbeats = |status: &RaftStatus| {
-        let mut status = status.clone();
-        for member in status.members.values_mut() {
-            member.last_acknowledged_ms = None;
-        }
-        status
-    };
-    without_heartbeats(first) == without_heartbeats(other)
 }
 
 /// Publishes a halt immediately, even if [`run`] has failed. The process waits for this in order to exit.
@@ -184,33 +166,13 @@ mod tests {
     #[test]
     fn heartbeats_and_log_growth_do_not_change_the_topology() {
         let before = status(|_, _| {});
-        let compare = |now: RaftStatus| {
-            (
-                same_except_heartbeats(&before, &now),
-                same_topology(&before, &now),
-            )
-        };
-        assert_eq!(
-            compare(status(|_, member| member.last_acknowledged_ms = Some(7))),
-            (true, true)
-        );
-        assert_eq!(
-            compare(status(|_, member| member.matched_index = Some(7))),
-            (false, true)
-        );
-        assert_eq!(
-            compare(status(|raft, _| raft.applied_index = Some(7))),
-            (false, true)
-        );
-        assert_eq!(compare(status(|raft, _| raft.term = 7)), (false, false));
-        assert_eq!(
-            compare(status(|raft, _| raft.leader = Some(RaftId(1)))),
-            (false, false)
-        );
-        assert_eq!(
-            compare(status(|raft, _| raft.halted = Some(String::new()))),
-            (false, false)
-        );
-        assert_eq!(compare(status(|_, member| member.voter = false)), (false, false));
+        let is_same = |change: fn(&mut RaftStatus, &mut Member)| same_topology(&before, &status(change));
+        assert!(is_same(|_, member| member.last_acknowledged_ms = Some(7)));
+        assert!(is_same(|_, member| member.matched_index = Some(7)));
+        assert!(is_same(|raft, _| raft.applied_index = Some(7)));
+        assert!(!is_same(|raft, _| raft.term = 7));
+        assert!(!is_same(|raft, _| raft.leader = Some(RaftId(1))));
+        assert!(!is_same(|raft, _| raft.halted = Some(String::new())));
+        assert!(!is_same(|_, member| member.voter = false));
     }
 }
