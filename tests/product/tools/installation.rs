@@ -358,7 +358,7 @@ async fn a_renewal_is_confirmed_and_data_is_protected() {
     let mut site = Site::new(1);
     site.init("--seal file");
     site.start("node-1");
-    site.expect("init finish", 6, "its slot shares opens with the unseal keys");
+    site.expect("init finish", 6, "its slot shares opens with the recovery keys");
     site.expect("init renew", 0, "");
     let renew = INSTALL.replace(".bundle", ".renewal.bundle");
     site.expect(

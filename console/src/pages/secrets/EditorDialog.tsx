@@ -196,7 +196,7 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
       )}
       {step !== "edit" && bytes?.length === 0 && <Banner tone="warning">The value is empty.</Banner>}
       {step !== "edit" && secret && !hasVersions(path.mount) && (
-        <Banner tone="warning">A KV v1 mount has no history. Saving destroys the current value.</Banner>
+        <Banner tone="warning">A KV v1 mount keeps no versions. Saving destroys the current value.</Banner>
       )}
     </Dialog>
   );

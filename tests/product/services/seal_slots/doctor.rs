@@ -90,7 +90,7 @@ async fn the_recovery_test_names_a_wrong_key_and_a_bad_backup() {
         "ok    recovery    members: node-1 opens kms",
         "ok    recovery    unseal-keys: they are the current ones",
         "ok    recovery    backup: its slot kms opens on node-1",
-        "ok    recovery    backup: its slot shares opens with the unseal keys",
+        "ok    recovery    backup: its slot shares opens with the recovery keys",
     ] {
         recovery(&keys, 0, part);
     }
@@ -103,7 +103,7 @@ async fn the_recovery_test_names_a_wrong_key_and_a_bad_backup() {
     recovery(
         &some_keys(&cluster, &keys, &[0]),
         6,
-        "its slot shares needs the unseal keys",
+        "its slot shares needs the recovery keys",
     );
 
     key.set_mode("denied");

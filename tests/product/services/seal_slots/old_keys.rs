@@ -69,7 +69,7 @@ async fn a_restore_that_brings_back_a_removed_slot_is_reported() {
         );
     }
     // The holders may have discarded the keys that the backup had.
-    wait_for_output(&cluster, &["status"], "no record that the current unseal keys").await;
+    wait_for_output(&cluster, &["status"], "no record that the current recovery keys").await;
 }
 
 #[tokio::test]

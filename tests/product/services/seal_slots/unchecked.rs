@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use std::fs;
 
-const NEVER_ENTERED: &str = "no record that the current unseal keys";
+const NEVER_ENTERED: &str = "no record that the current recovery keys";
 
 #[tokio::test]
 async fn adding_an_existing_slot_opens_it_and_wraps_it_again() {

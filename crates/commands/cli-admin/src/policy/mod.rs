@@ -290,10 +290,7 @@ async fn delete(
     let condition = if_it_existed(matches!(lookup, Lookup::Found(_)));
     let holders = Holders::find(session, name).await?;
     let changes = preview(session, name, "", &holders).await;
-    confirmation.require(&format!(
-        "{}\nDelete the policy {subject}? Its text cannot be restored.",
-        holders.describe()
-    ))?;
+    confirmation.require(&format!("{}\nDelete the policy {subject}?", holders.describe()))?;
     session
         .send(VaultRequest::delete(&policy_path(name)).idempotent())
         .await?;

@@ -69,11 +69,11 @@ pub struct Doctor {
     /// `operate`, and every member in the addresses
     #[arg(long)]
     production: bool,
-    /// Prove that every member opens a seal slot, that the entered unseal keys are the current ones, and that the newest scheduled
-    /// backup exists and opens with each slot. Requires `operate`
+    /// Prove that every member opens a seal slot, that the entered recovery or unseal keys are the current ones, and that the
+    /// newest scheduled backup exists and opens with each slot. Requires `operate`
     #[arg(long)]
     recovery: bool,
-    /// Read unseal keys from this file, one per line ("-" is standard input). Default: a hidden prompt on a terminal
+    /// Read recovery or unseal keys from this file, one per line ("-" is standard input). Default: a hidden prompt on a terminal
     #[arg(long, value_name = "FILE", requires = "recovery")]
     unseal_keys: Option<PathBuf>,
     #[command(flatten)]

@@ -194,6 +194,11 @@ pub(super) fn backup_reader(facts: &ClusterFacts) -> Option<&NodeFacts> {
 }
 
 impl SealTest {
+    /// Whether no slot unseals automatically. Otherwise the shares are called recovery keys.
+    fn has_only_shares(&self) -> bool {
+        self.seal.slots.iter().all(|slot| slot.threshold.is_some())
+    }
+
     fn check_member(&self, member: &MemberSlots) -> Finding {
         const ADVICE: &str = "Correct the key or the access to it, or add a slot for a key that this member has. Do not restart it.";
         let name = &member.name;
@@ -217,12 +222,11 @@ impl SealTest {
         let usable_slots: Vec<&str> = checks_in_state(SlotState::Usable)
             .map(|check| check.slot.as_str())
             .collect();
-        let has_only_shares = self.seal.slots.iter().all(|slot| slot.threshold.is_some());
         if !failures.is_empty() {
             fail(format!("{name} cannot open {}", failures.join("; ")), ADVICE)
         } else if !usable_slots.is_empty() {
             ok(format!("{name} opens {}", usable_slots.join(", ")))
-        } else if !has_only_shares {
+        } else if !self.has_only_shares() {
             fail(format!("{name} has the key of no seal slot"), ADVICE)
         } else if self.are_keys_proven {
             ok(format!("{name} opens with the unseal keys"))
@@ -265,11 +269,16 @@ impl SealTest {
                 NEXT_BACKUP,
             );
         }
+        let kind = if self.has_only_shares() {
+            "unseal"
+        } else {
+            "recovery"
+        };
         // The slot is identical to the cluster's, so the results for that one apply.
         match (current.threshold, self.opener(name)) {
-            (Some(_), _) if self.are_keys_proven => ok(format!("its slot {name} opens with the unseal keys")),
+            (Some(_), _) if self.are_keys_proven => ok(format!("its slot {name} opens with the {kind} keys")),
             (Some(_), _) => fail(
-                format!("its slot {name} needs the unseal keys, which were not proven"),
+                format!("its slot {name} needs the {kind} keys, which were not proven"),
                 "Enter a threshold of the current ones.",
             ),
             (None, Some(member)) => ok(format!("its slot {name} opens on {member}")),

@@ -36,8 +36,8 @@ pub struct Metadata {
     /// Remove all tags
     #[arg(long, conflicts_with = "tags")]
     no_tags: bool,
-    /// Retain the N latest versions and the active one. The next put destroys the others. 0 does not mean all: the mount's
-    /// limit then applies, or 10
+    /// Retain the N latest versions and the active one. The next put destroys the others. 0 removes the secret's own
+    /// limit, which need not mean all: `conclave mount show` tells what applies then
     #[arg(long, value_name = "N")]
     max_versions: Option<u32>,
     /// Soft-delete each new version after this time, such as 12h or 30d. 0 removes the secret's own TTL

@@ -65,11 +65,15 @@ impl SlotOverview {
             ));
         }
         if self.were_unseal_keys_entered == Some(false) {
-            warnings.push(
-                "there is no record that the current unseal keys were ever entered in this cluster, so they may be lost. Their \
+            let kind = if self.slots.len() > 1 {
+                "recovery"
+            } else {
+                "unseal"
+            };
+            warnings.push(format!(
+                "there is no record that the current {kind} keys were ever entered in this cluster, so they may be lost. Their \
                  holders run `conclave seal test --unseal-keys`"
-                    .to_owned(),
-            );
+            ));
         }
         warnings.extend(self.unreported.iter().map(|name| {
             format!("{name} has not reported a recent check of its seal, so it may be sealed or down. Run `conclave seal status` with its address")

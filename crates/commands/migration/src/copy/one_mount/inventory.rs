@@ -9,7 +9,7 @@ use conclave_client::ClientError;
 use conclave_proto::kinds::AuthKind;
 use serde_json::{Map, Value};
 
-/// Kinds of objects that are never copied, and where they are listed.
+/// Kinds of objects that only `--all` copies, if at all, and where they are listed.
 const LISTS: [(&str, &str); 13] = [
     ("namespaces", "sys/namespaces"),
     ("entities", "identity/entity/name"),
@@ -62,7 +62,7 @@ pub(super) async fn report_not_copied(
             unlisted_kinds.join(", ")
         ));
     }
-    report.note("Tokens, leases, secret-ids, audit devices and the server's own settings are never copied.");
+    report.note("Tokens, leases, secret-ids, audit devices and the server's own settings are not copied.");
     Ok(())
 }
 
