@@ -26,6 +26,7 @@ mod released_fixture;
 mod released_format_2;
 mod released_format_3;
 mod released_format_4;
+mod released_format_5;
 mod released_raise;
 mod revocation;
 mod seal;

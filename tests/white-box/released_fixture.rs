@@ -2,7 +2,8 @@
 //! seal, scheduled backups, an audit export and the CLI's own files.
 
 use crate::released::{extract, fixture_directory, path, run, text, unpack};
-use conclave_testkit::{Builder, TIMEOUT, TestCluster, eventually, programs::json_lines};
+use conclave_testkit::{Builder, TIMEOUT, TestCluster, eventually, programs::json_lines, vault::Vault};
+use serde_json::Value;
 use std::{fs, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
 
 /// A directory in `tests/released`.
@@ -15,6 +16,14 @@ impl Fixture {
 
     pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.file(name)).expect("a fixture")
+    }
+
+    pub(crate) fn read_json(&self, name: &str) -> Value {
+        serde_json::from_str(&self.read(name)).expect("JSON")
+    }
+
+    pub(crate) fn root(&self, cluster: &TestCluster) -> Vault {
+        Vault::with_token(cluster, self.read("root-token").trim())
     }
 
     /// Nodes that are not running, with new certificates and ports, and the fixture's seal key and root token.
@@ -68,6 +77,14 @@ impl Fixture {
     pub(crate) fn unpack_backups(&self, directory: &Path) -> String {
         extract(Path::new(&self.file("backups.tar.xz")), directory);
         path(&directory.join("backups"))
+    }
+
+    /// Repeats the reads in `responses.json`, which exists from format 4.
+    pub(crate) async fn assert_responses_are_unchanged(&self, cluster: &TestCluster) {
+        let (root, responses) = (self.root(cluster), self.read_json("responses.json"));
+        for (path, expected) in responses.as_object().expect("an object") {
+            assert_includes(&read_data(&root, path).await, expected, path);
+        }
     }
 
     pub(crate) async fn assert_export_verifies(&self, cluster: &TestCluster) {
@@ -160,4 +177,34 @@ impl Fixture {
                 .any(|event| event["subject"] == "app/after-position")
         );
     }
+}
+
+/// Denies the network of the fixture's endpoints, because another process may listen there.
+pub(crate) fn builder() -> Builder {
+    TestCluster::builder().setting("outbound.denied_networks", r#"["127.255.0.0/16"]"#)
+}
+
+/// Asserts that `actual` equals `expected`, except that its objects may have gained fields.
+pub(crate) fn assert_includes(actual: &Value, expected: &Value, location: &str) {
+    match (actual, expected) {
+        (Value::Object(_), Value::Object(fields)) => {
+            for (name, field) in fields {
+                assert_includes(&actual[name], field, &format!("{location} {name}"));
+            }
+        }
+        (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
+            for (actual, expected) in actual.iter().zip(expected) {
+                assert_includes(actual, expected, location);
+            }
+        }
+        _ => assert_eq!(actual, expected, "{location}"),
+    }
+}
+
+pub(crate) async fn read_data(caller: &Vault, path: &str) -> Value {
+    caller.get(path).await.expect(200).json()["data"].take()
+}
+
+pub(crate) fn string(value: &Value) -> &str {
+    value.as_str().expect("a string")
 }

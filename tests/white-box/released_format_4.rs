@@ -1,13 +1,16 @@
 //! Everything that release 0.4.0 stored opens in this build: state machine version 14 with every secrets engine and auth
 //! method. `tests/released/make-format-4` created the fixtures.
 
-use crate::{released::run, released_fixture::Fixture};
+use crate::{
+    released::run,
+    released_fixture::{Fixture, assert_includes, builder, read_data, string},
+};
 use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use conclave_testkit::{
-    Builder, TestCluster,
+    TestCluster,
     databases::{DatabaseKind, DatabaseServer},
     programs::json_lines,
     setec::send,
@@ -21,9 +24,9 @@ use x509_parser::{parse_x509_crl, pem::parse_x509_pem};
 const FORMAT_4: Fixture = Fixture("format-4");
 
 /// What the released build gave its clients: credentials, ciphertexts, signatures and public keys.
-static ISSUED: LazyLock<Value> = LazyLock::new(|| read_json("issued.json"));
+static ISSUED: LazyLock<Value> = LazyLock::new(|| FORMAT_4.read_json("issued.json"));
 /// The `data` that the released build returned for each path.
-static RESPONSES: LazyLock<Value> = LazyLock::new(|| read_json("responses.json"));
+static RESPONSES: LazyLock<Value> = LazyLock::new(|| FORMAT_4.read_json("responses.json"));
 
 #[tokio::test]
 async fn data_directories_open_and_every_engine_works() {
@@ -48,21 +51,14 @@ async fn the_backup_is_restored_and_the_export_verifies() {
     let cluster = FORMAT_4.restore(builder(), &["--keep-credentials"]).await;
     FORMAT_4.assert_export_verifies(&cluster).await;
     for path in ["pki/crl/confirm", "ssh/krl/confirm"] {
-        root(&cluster).post(path, json!({})).await.expect(200);
+        FORMAT_4.root(&cluster).post(path, json!({})).await.expect(200);
     }
     assert_everything_works(&cluster).await;
 }
 
-/// Denies the network of the fixture's endpoints, because another process may listen there.
-fn builder() -> Builder {
-    TestCluster::builder().setting("outbound.denied_networks", r#"["127.255.0.0/16"]"#)
-}
-
 async fn assert_everything_works(cluster: &TestCluster) {
-    let root = root(cluster);
-    for (path, expected) in RESPONSES.as_object().expect("an object") {
-        assert_includes(&read_data(&root, path).await, expected, path);
-    }
+    let root = FORMAT_4.root(cluster);
+    FORMAT_4.assert_responses_are_unchanged(cluster).await;
     for call in ISSUED["transit"].as_array().expect("a list") {
         let path = string(&call["path"]);
         let response = root.post(path, call["request"].clone()).await.expect(200).json();
@@ -229,7 +225,7 @@ async fn assert_oidc_client_signs_in(root: &Vault) {
 
 /// Points the stored connection at this server, where it logs in with its stored password.
 async fn assert_database_issues_and_rotates(cluster: &TestCluster, database: &DatabaseServer) {
-    let root = root(cluster);
+    let root = FORMAT_4.root(cluster);
     let old_password = string(&RESPONSES["database/static-creds/app"]["password"]);
     database.create_user("app", old_password).await;
     let address = json!({"host": database.host(), "port": database.port(), "verify_connection": false});
@@ -250,40 +246,7 @@ async fn assert_database_issues_and_rotates(cluster: &TestCluster, database: &Da
     }
 }
 
-/// Asserts that `actual` equals `expected`, except that its objects may have gained fields.
-fn assert_includes(actual: &Value, expected: &Value, location: &str) {
-    match (actual, expected) {
-        (Value::Object(_), Value::Object(fields)) => {
-            for (name, field) in fields {
-                assert_includes(&actual[name], field, &format!("{location} {name}"));
-            }
-        }
-        (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
-            for (actual, expected) in actual.iter().zip(expected) {
-                assert_includes(actual, expected, location);
-            }
-        }
-        _ => assert_eq!(actual, expected, "{location}"),
-    }
-}
-
-fn root(cluster: &TestCluster) -> Vault {
-    Vault::with_token(cluster, FORMAT_4.read("root-token").trim())
-}
-
-async fn read_data(caller: &Vault, path: &str) -> Value {
-    caller.get(path).await.expect(200).json()["data"].take()
-}
-
 async fn post_without_token(vault: &Vault, path: &str, body: Value) -> Value {
     let request = vault.without_token("POST", path).body(body.to_string());
     send(request).await.expect(200).json()
-}
-
-fn read_json(name: &str) -> Value {
-    serde_json::from_str(&FORMAT_4.read(name)).expect("JSON")
-}
-
-fn string(value: &Value) -> &str {
-    value.as_str().expect("a string")
 }
