@@ -324,6 +324,19 @@ async fn operator_commands_cover_every_node() {
     cluster.wait_for_new_leader(before).await;
 }
 
+#[test]
+fn a_closed_standard_error_does_not_change_the_exit_code() {
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let mut command = Command::new(*BINARY);
+    command
+        .args(["backup", "verify", "/nonexistent/backup"])
+        .env_clear();
+    let expected = command.output().expect("it runs");
+    assert!(!expected.status.success() && !expected.stderr.is_empty());
+    assert_eq!(command.stderr(writer).status().expect("it runs"), expected.status);
+}
+
 /// An output path that is not a regular file is written to, not replaced. Standard output gets only the
 /// file's content.
 #[tokio::test]

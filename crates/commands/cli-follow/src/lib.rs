@@ -138,7 +138,9 @@ fn print<const COLUMNS: usize>(
 /// Reports a range of pruned events on standard error.
 pub fn report_pruned(message: &Received) -> Result<(), CliError> {
     let PrunedEvent { first, last } = data(message)?;
-    eprintln!("Events {first} to {last} are missing because they were pruned or lost.");
+    output::print_stderr(&format!(
+        "Events {first} to {last} are missing because they were pruned or lost."
+    ));
     Ok(())
 }
 

@@ -136,7 +136,8 @@ pub fn set_stderr_writer(writer: fn(&str)) {
 fn write_stderr_line(line: &str) {
     match STDERR_WRITER.get() {
         Some(writer) => writer(line),
-        None => eprintln!("{line}"),
+        // `eprintln!` would panic on a closed pipe, and leave the command half done.
+        None => drop(writeln!(io::stderr(), "{line}")),
     }
 }
 

@@ -232,7 +232,7 @@ impl Get {
         let read = self.read(&target).await;
         let Some(SecretValue { mut value, version }) = target.explain("get", read).await? else {
             if let (Format::Text, Some(version)) = (format, self.unless_version) {
-                eprintln!("version {version} is still the active one");
+                print_stderr(&format!("version {version} is still the active one"));
             }
             let json = serde_json::json!({"name": target.name, "unchanged": true});
             return format.print(&json, String::new);

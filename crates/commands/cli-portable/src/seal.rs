@@ -14,7 +14,7 @@ use super::{
     CliError,
     connection::Connection,
     new_file::NewFile,
-    output::{Format, Stream, table},
+    output::{Format, Stream, print_stderr, table},
     progress::Progress,
 };
 use clap::{Args, Subcommand};
@@ -229,11 +229,11 @@ async fn rotate_after_leak(client: &Client, format: Format) -> Result<SealStatus
         .await
         .map_err(explain_missing_route)?;
     if format == Format::Text {
-        eprintln!(
+        print_stderr(&format!(
             "The new keys are encrypted with the seal key {}. If that is the key that leaked, \
              run `conclave seal rekey` (or remove its slot), and then this command again.",
             status.seal_key_id.as_deref().unwrap_or("?")
-        );
+        ));
         format.print_stderr(SAVE_AUDIT_KEYS);
     }
     Ok(status)

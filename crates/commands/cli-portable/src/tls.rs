@@ -4,7 +4,7 @@ use super::{
     CliError, Confirm,
     connection::Connection,
     input::{Confirmation, confirm_on_terminal},
-    output::{Format, table, write_line},
+    output::{Format, print_stderr, table, write_line},
     units::parse_days,
 };
 use clap::{Args, Subcommand};
@@ -217,7 +217,7 @@ async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
                 }
             }
             Err(error) => {
-                eprintln!("skipping {address}: {error}");
+                print_stderr(&format!("skipping {address}: {error}"));
                 failure = Some(error);
             }
         }

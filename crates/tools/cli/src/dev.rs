@@ -3,7 +3,7 @@
 
 use super::{
     CliError,
-    output::{Format, write_line},
+    output::{Format, print_stderr, write_line},
     progress::Progress,
 };
 use clap::{Args, Subcommand};
@@ -228,13 +228,13 @@ async fn announce(
     }
     // The cluster is useful without the link, for example if its audit log is full.
     announcement.console_link = console_link(&announcement).await.unwrap_or_else(|error| {
-        eprintln!("{error}");
+        print_stderr(&error.to_string());
         None
     });
     announcement.write(&layout.announcement())?;
     match format {
         Format::Json => {
-            eprintln!("{WARNING}");
+            print_stderr(WARNING);
             format.write_line(&announcement.to_json()).map(drop)
         }
         Format::Text => write_line(&welcome_message(&announcement, layout, program, path, is_demo)),
@@ -279,7 +279,7 @@ async fn report_exits(nodes: &mut [NodeProcess], program: &Path) {
         })
         .collect();
     while let Some(message) = exits.next().await {
-        eprintln!("{message}");
+        print_stderr(&message);
     }
     std::future::pending().await
 }

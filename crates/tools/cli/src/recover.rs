@@ -5,7 +5,7 @@ use super::{
     bootstrap::{self, CredentialOptions, CredentialRetention},
     config::ConfigOptions,
     input::Confirmation,
-    output::Format,
+    output::{Format, print_stderr},
     progress::Progress,
 };
 use clap::Args;
@@ -43,13 +43,13 @@ impl Recover {
         let (cluster_id, LogPosition { term, index }) = (survivor.cluster_id(), survivor.last_entry());
         if format == Format::Text {
             let commit_index = survivor.last_known_committed();
-            eprintln!(
+            print_stderr(&format!(
                 "{node} has the log of cluster {cluster_id} up to entry {index} of term {term}, and knows \
                  that it is committed up to entry {commit_index}.\nWrites that were acknowledged without \
                  this node will be lost. If several nodes are left, recover the one with the highest term \
                  and, among those, the highest entry.\nNever start the other nodes on their old data \
                  again: they could continue as the old cluster."
-            );
+            ));
         }
         let survivors = self
             .credentials

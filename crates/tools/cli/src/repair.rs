@@ -6,7 +6,7 @@ use super::{
     bootstrap::{self, ConfiguredSeal, CredentialOptions, CredentialRetention},
     config::ConfigOptions,
     input::Confirmation,
-    output::Format,
+    output::{Format, print_stderr},
 };
 use clap::Args;
 use conclave_backup::Catalog;
@@ -154,7 +154,7 @@ impl Repair {
             )));
         }
         if format == Format::Text {
-            eprintln!("{problems}");
+            print_stderr(&problems);
         }
         self.record_loss(repair, seal, format)
     }
@@ -199,11 +199,11 @@ impl Repair {
         let survivor = repair.into_survivor(&self.gone, self.allow_changed_hashes)?;
         let (last, cluster_id) = (survivor.last_entry(), survivor.cluster_id());
         if format == Format::Text {
-            eprintln!(
+            print_stderr(&format!(
                 "This node has the log of cluster {cluster_id} up to entry {} of term {}. If there are other nodes, run \
                  this on the one with the highest term and entry, and never start the others on their old data.",
                 last.index, last.term
-            );
+            ));
         }
         let retention = self
             .credentials
@@ -222,7 +222,7 @@ impl Repair {
                 for range in &ranges {
                     let (first_leaf, last_leaf) = (range.first_leaf, range.end_leaf - 1);
                     let until = format_time_ms(range.last_ms);
-                    eprintln!("lost: audit entries {first_leaf} to {last_leaf}, logged up to {until}");
+                    print_stderr(&format!("lost: audit entries {first_leaf} to {last_leaf}, logged up to {until}"));
                 }
                 format.print_stderr(counts.to_text().trim_end());
             }

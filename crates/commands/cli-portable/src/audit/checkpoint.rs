@@ -34,11 +34,11 @@ impl Key {
         if format == Format::Text && !keys.former.is_empty() {
             // Not on standard output: an attacker who has a former key could sign a forged backup or history
             // with it.
-            eprintln!(
+            print_stderr(&format!(
                 "The log's former keys, which were replaced. Trust them only for checkpoints and backups \
                  that you obtained before that: {}",
                 keys.former.join(" ")
-            );
+            ));
         }
         let lines = || [&[keys.key.clone()][..], &keys.nodes].concat().join("\n");
         format.print(&keys, lines)

@@ -97,9 +97,9 @@ impl Archive {
                 may_begin = false;
                 if let Some(missing) = missing {
                     let (first, last) = (missing.start, missing.end - 1);
-                    eprintln!(
+                    print_stderr(&format!(
                         "conclave: audit entries {first} to {last} were pruned before they were archived"
-                    );
+                    ));
                 }
             }
             let Some(pause) = self.every else {

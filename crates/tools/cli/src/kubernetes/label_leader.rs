@@ -54,15 +54,15 @@ impl LabelLeader {
             }
             match self.label(&api, &role).await {
                 Ok(()) => {
-                    eprintln!("conclave: {} is labelled {role}", self.pod);
+                    crate::output::print_stderr(&format!("conclave: {} is labelled {role}", self.pod));
                     (last_label, has_failed) = (Some((role, Instant::now())), false);
                 }
                 // The next tick retries. Report the error only once.
                 Err(reason) if !has_failed => {
-                    eprintln!(
+                    crate::output::print_stderr(&format!(
                         "conclave: {} could not be labelled {role} yet: {reason}",
                         self.pod
-                    );
+                    ));
                     has_failed = true;
                 }
                 Err(_) => {}

@@ -49,7 +49,7 @@ impl RollPods {
                 .await
                 .unwrap_or_else(|error| format!("will retry: {error}"));
             if message != last_message {
-                eprintln!("conclave: {message}");
+                crate::output::print_stderr(&format!("conclave: {message}"));
                 last_message = message;
             }
         }

@@ -65,9 +65,10 @@ impl Exporter<'_> {
                 // The summary names the lost ranges.
                 Fault::Lost(_) | Fault::LostAbout(_) => {}
                 // A forged entry is exported as it is too.
-                Fault::Forged { .. } => {
-                    eprintln!("{}. `conclave audit verify` will report this.", explain(fault))
-                }
+                Fault::Forged { .. } => print_stderr(&format!(
+                    "{}. `conclave audit verify` will report this.",
+                    explain(fault)
+                )),
                 // Entries that were pruned before the cluster had proofs left no trace.
                 Fault::MissingAbout(_) if !has_pruned => print_stderr(&format!(
                     "{}: {}. They were pruned before the cluster had proofs, so `conclave audit \

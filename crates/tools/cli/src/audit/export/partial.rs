@@ -85,9 +85,10 @@ impl Exporter<'_> {
         for fault in &report.faults {
             match fault {
                 Fault::Partial | Fault::Unopened { .. } => {}
-                Fault::Forged { .. } => {
-                    eprintln!("{}. `conclave audit verify` will report this.", explain(fault))
-                }
+                Fault::Forged { .. } => crate::output::print_stderr(&format!(
+                    "{}. `conclave audit verify` will report this.",
+                    explain(fault)
+                )),
                 fault => return Err(unverifiable(fault)),
             }
         }
