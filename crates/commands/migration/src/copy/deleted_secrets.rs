@@ -177,6 +177,21 @@ impl NamespaceCopy<'_> {
         Ok(Verdict::Prunable)
     }
 
+    /// The end of a conflict's description, which tells the operator what `--overwrite` would replace.
+    pub(super) async fn describe_local_changes(
+        &self,
+        source: &Source,
+        mount: &str,
+        name: &str,
+    ) -> Result<&'static str, ClientError> {
+        let pruner = self.pruner(mount, Some(source));
+        Ok(match pruner.ask(name, true).await? {
+            Verdict::Prunable => "; all its readable values in Conclave were imported",
+            Verdict::Deleted => "; it has no readable value in Conclave",
+            Verdict::Changed | Verdict::NotImported => "; it may have values that only Conclave has",
+        })
+    }
+
     /// Whether a mount holds no secret that was written or changed in Conclave.
     pub(super) async fn has_only_imported_secrets(&self, mount: &str) -> Result<bool, ClientError> {
         let destination = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;

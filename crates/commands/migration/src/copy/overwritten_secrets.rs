@@ -3,8 +3,9 @@
 //! The histories cannot be merged, because a version number never refers to two values. So an overwritten secret has its own
 //! version numbers, and the cluster sees the import's writes as local ones. The ledger tells them apart.
 //!
-//! Invariant: after a run, each readable version is the current one with the source's current value, or has the value of the
-//! source's readable version of that number. Other versions are deleted but never destroyed, because they may be Conclave's own.
+//! Invariant: after a run, each readable version is the current one with the source's current value and expiry, or has those
+//! of the source's readable version of that number. Other versions are deleted but never destroyed, because they may be
+//! Conclave's own. KV v1 has no versions, so there the value is replaced.
 
 use super::{ledger::Record, namespace::NamespaceCopy, options::Choice};
 use crate::{
@@ -12,17 +13,25 @@ use crate::{
     secrets::{
         destination::CopyError,
         reading::{SecretState, SecretVersions},
-        source::Source,
+        source::{KvSettings, Source, effective_max_versions},
     },
     server::encode_path,
 };
 use conclave_client::ClientError;
 use conclave_types::plaintext::Plaintext;
 use jiff::Timestamp;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
+
+/// The KV API sets an expiry only as a TTL, so it is off by the write's latency and the clock skew.
+const EXPIRY_TOLERANCE_S: u64 = 10;
+const KV_V2_NOTE: &str = "An overwritten KV v2 secret follows the source, but has its own version numbers, so clients \
+    must not request a version by number. The import destroys none of its versions, but a client's next write destroys \
+    those beyond the source's max_versions.";
+const KV_V1_NOTE: &str = "An overwritten KV v1 secret does not follow the source: each new value needs --overwrite, \
+    and --prune does not delete it.";
 
 impl NamespaceCopy<'_> {
     /// Requires `--overwrite`, unless the secret is as an earlier run's overwrite left it.
@@ -42,7 +51,8 @@ impl NamespaceCopy<'_> {
         if !self.is_as_overwritten(&label, &local)
             && self.run.options.choices.of(&label) != Some(Choice::Overwrite)
         {
-            return Ok((Status::Conflict, conflict));
+            let changes = self.describe_local_changes(source, mount, name).await?;
+            return Ok((Status::Conflict, conflict + changes));
         }
         let Some(original) = source.state(&path).await? else {
             return Ok((Status::Conflict, conflict));
@@ -69,13 +79,15 @@ impl NamespaceCopy<'_> {
             &deleted_versions,
         );
 
-        let mut detail = "it was overwritten and follows the source".to_owned();
-        if source.has_versions {
-            detail += ", but has its own version numbers, so clients must not request a version by number";
-        }
+        let (detail, note) = match source.has_versions {
+            true => ("overwritten", KV_V2_NOTE),
+            false => ("overwritten; KV v1 retains no earlier value", KV_V1_NOTE),
+        };
+        self.report.note(note);
+        let mut detail = detail.to_owned();
         if !deleted_versions.is_empty() {
             detail += &format!(
-                "; deleted recoverably, because the source does not have the same value: version {}",
+                "; the import recoverably deletes the versions that differ from the source's: {}",
                 list(&deleted_versions)
             );
         }
@@ -160,7 +172,8 @@ struct Overwrite<'o> {
 impl Overwrite<'_> {
     /// Returns the versions that it deletes, and keeps `local` up to date.
     async fn run(&mut self, local: &mut SecretState) -> Result<BTreeSet<u32>, ClientError> {
-        let readable = self.original.versions.readable(Timestamp::now());
+        let original = self.original;
+        let readable = original.versions.readable(Timestamp::now());
         let has_value =
             !self.source.has_versions || readable.contains(&self.original.versions.current_version);
         let has_same_value = has_value && self.copy_current_value(local).await?;
@@ -172,6 +185,10 @@ impl Overwrite<'_> {
             }
             let is_same = (has_value || !is_current)
                 && readable.contains(&version)
+                && is_same_expiry(
+                    local.versions.deletion_time(version),
+                    self.original.versions.deletion_time(version),
+                )
                 && self.local_value(local, version).await? == Some(self.source_value(version).await?);
             if !is_same {
                 outdated_versions.insert(version);
@@ -181,12 +198,11 @@ impl Overwrite<'_> {
             self.write("delete/", &json!({ "versions": outdated_versions }), local)
                 .await?;
         }
-        if local.settings != self.original.settings {
-            let mut settings = self.original.settings.clone();
-            if let Some(version) = local.required_metadata_cas {
-                settings["metadata_cas"] = version.into();
-            }
-            self.write("metadata/", &settings, local).await?;
+        self.write_settings(&original.settings, local).await?;
+        if has_same_value && !self.has_same_expiry(local) {
+            let reason = "it was overwritten, but does not expire when it does at the source; check the mount's \
+                          delete_version_after, and this host's clock";
+            return Err(ClientError::Invalid(reason.to_owned()));
         }
         Ok(outdated_versions)
     }
@@ -199,11 +215,12 @@ impl Overwrite<'_> {
             options: Value,
         }
         let value = self.source_value(self.original.versions.current_version).await?;
-        if self
-            .local_value(local, local.versions.current_version)
-            .await?
-            .as_ref()
-            == Some(&value)
+        if self.has_same_expiry(local)
+            && self
+                .local_value(local, local.versions.current_version)
+                .await?
+                .as_ref()
+                == Some(&value)
         {
             return Ok(true);
         }
@@ -211,7 +228,17 @@ impl Overwrite<'_> {
         let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
         let options = json!({ "cas": local.versions.current_version });
         match self.source.has_versions {
-            true => self.write("data/", &Version { data, options }, local).await?,
+            true => {
+                let (original, former_settings) = (self.original, local.settings.clone());
+                let settings = self.settings_for_new_version(local);
+                self.write_settings(&settings, local).await?;
+                let result = self.write("data/", &Version { data, options }, local).await;
+                let settings = match result {
+                    Ok(()) => &original.settings,
+                    Err(_) => &former_settings,
+                };
+                result.and(self.write_settings(settings, local).await)?;
+            }
             false => self.write("", &data, local).await?,
         }
         let is_same = self
@@ -223,7 +250,45 @@ impl Overwrite<'_> {
             let reason = "it has a different value after it was overwritten";
             return Err(ClientError::Invalid(reason.to_owned()));
         }
-        Ok(is_same)
+        Ok(is_same && !self.is_dry_run)
+    }
+
+    fn has_same_expiry(&self, local: &SecretState) -> bool {
+        let expiry = |versions: &SecretVersions| versions.deletion_time(versions.current_version);
+        is_same_expiry(expiry(&local.versions), expiry(&self.original.versions))
+    }
+
+    /// The temporary settings under which a write destroys no version, and expires when the source's current version does.
+    fn settings_for_new_version(&self, local: &SecretState) -> Value {
+        let mut settings = local.settings.clone();
+        let versions = &self.original.versions;
+        let ttl_s = versions
+            .deletion_time(versions.current_version)
+            .map_or(0, |time| (time.as_second() - Timestamp::now().as_second()).max(1));
+        settings["delete_version_after"] = format!("{ttl_s}s").into();
+
+        let rules = KvSettings::deserialize(&local.settings).unwrap_or_default();
+        let limit = effective_max_versions(&rules, self.destination.rules.as_ref());
+        let oldest = local.versions.matching(|state| !state.destroyed).pop_first();
+        if let Some((oldest, newest)) = oldest.zip(local.versions.matching(|_| true).pop_last()) {
+            let required_limit = (newest - oldest).saturating_add(2);
+            if limit.is_none_or(|limit| limit < required_limit) {
+                settings["max_versions"] = required_limit.into();
+            }
+        }
+        settings
+    }
+
+    /// `settings` is null for KV v1, and for a secret that does not exist.
+    async fn write_settings(&mut self, settings: &Value, local: &mut SecretState) -> Result<(), ClientError> {
+        if settings.is_null() || *settings == local.settings {
+            return Ok(());
+        }
+        let mut settings = settings.clone();
+        if let Some(version) = local.required_metadata_cas {
+            settings["metadata_cas"] = version.into();
+        }
+        self.write("metadata/", &settings, local).await
     }
 
     async fn write(
@@ -265,6 +330,15 @@ async fn read(
         Ok(value) => Ok(Some(value)),
         Err(CopyError::Secret(_)) => Ok(None),
         Err(CopyError::All(error)) => Err(error),
+    }
+}
+
+fn is_same_expiry(local: Option<Timestamp>, original: Option<Timestamp>) -> bool {
+    match (local, original) {
+        (Some(local), Some(original)) => {
+            local.as_second().abs_diff(original.as_second()) <= EXPIRY_TOLERANCE_S
+        }
+        _ => local == original,
     }
 }
 

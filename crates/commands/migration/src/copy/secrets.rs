@@ -45,7 +45,7 @@ pub(super) struct Listing {
 const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source have no value in Conclave, and a later \
     import cannot add it. To copy those values, use --undelete on the first import.";
 const CONFLICT_NOTE: &str = "For a secret in conflict, --overwrite PATH takes the source's current value and metadata, and \
-    recoverably deletes the versions that differ. --keep PATH leaves it as it is in Conclave.";
+    recoverably deletes the versions that differ; KV v1 retains no earlier value. --keep PATH leaves it as it is in Conclave.";
 
 impl NamespaceCopy<'_> {
     pub(super) async fn copy_secrets(&mut self) -> Result<(), ClientError> {
@@ -280,7 +280,7 @@ impl NamespaceCopy<'_> {
         Ok(listing)
     }
 
-    /// Reports a secret, or returns its name and conflict if it may be overwritten.
+    /// Reports a secret, or returns its name and conflict unless `--keep` names it.
     fn record_copy(
         &mut self,
         mount: &str,
@@ -315,9 +315,8 @@ impl NamespaceCopy<'_> {
             Outcome::Differs(reason) => {
                 let path = self.secret_path(mount, &name);
                 match self.run.options.choices.of(&path) {
-                    Some(Choice::Overwrite) => return Some((name, reason)),
-                    None if self.ledger.get(&format!("#{path}")).is_some() => return Some((name, reason)),
-                    _ => (Status::Conflict, reason),
+                    Some(Choice::Keep) => (Status::Conflict, reason),
+                    _ => return Some((name, reason)),
                 }
             }
         };

@@ -76,6 +76,11 @@ impl SecretVersions {
         versions.map(|(version, _)| *version).collect()
     }
 
+    /// When a version was or will be deleted.
+    pub(crate) fn deletion_time(&self, version: u32) -> Option<Timestamp> {
+        self.versions.as_ref()?.get(&version)?.deletion_time.parse().ok()
+    }
+
     /// `None` if the server reports none.
     pub(crate) fn created_time(&self, version: u32) -> Option<&str> {
         let state = self.versions.as_ref()?.get(&version)?;

@@ -397,7 +397,10 @@ impl VersionState {
 
 /// A secret's effective `max_versions`: the greater of its own and its mount's. `None` if the mount's is
 /// unknown, so that the import destroys no version.
-fn effective_max_versions(secret_settings: &KvSettings, store: Option<&KvSettings>) -> Option<u32> {
+pub(crate) fn effective_max_versions(
+    secret_settings: &KvSettings,
+    store: Option<&KvSettings>,
+) -> Option<u32> {
     Some(match secret_settings.max_versions.max(store?.max_versions) {
         0 => DEFAULT_MAX_VERSIONS,
         max_versions => max_versions,

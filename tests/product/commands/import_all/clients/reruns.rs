@@ -382,6 +382,75 @@ async fn overwritten_secrets_follow_the_source_until_they_are_changed_in_conclav
     assert_eq!(conclave.status("kv/data/removed").await, 200);
 }
 
+#[tokio::test]
+async fn an_overwrite_takes_the_expiry_of_the_source() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
+    let ttl = |ttl: &str| json!({"delete_version_after": ttl});
+    vault.write("kv/metadata/permanent", ttl("1h")).await;
+    let names = ["permanent", "temporary"];
+    for name in names {
+        put(vault, name, "HIDDEN-1").await;
+    }
+    servers.import(&[], 0).await;
+    for name in names {
+        vault.delete(&format!("kv/metadata/{name}")).await;
+    }
+    vault.write("kv/metadata/temporary", ttl("1h")).await;
+    for name in names {
+        put(vault, name, "HIDDEN-2").await;
+    }
+    // The version keeps the expiry that it has.
+    vault.write("kv/metadata/temporary", ttl("9h")).await;
+
+    let report = servers.import(&[], 5).await;
+    let detail = report.entry("objects", "kv/temporary")["detail"].to_string();
+    assert!(detail.contains("values in Conclave were imported"), "{detail}");
+    servers.import(&["--overwrite", "kv/*"], 0).await;
+    let permanent = conclave.read("kv/data/permanent").await;
+    assert_eq!(permanent["metadata"]["deletion_time"], "");
+    let mut expiries_s = Vec::new();
+    for server in [vault, conclave] {
+        let secret = server.read("kv/data/temporary").await;
+        let time = secret["metadata"]["deletion_time"].as_str().expect("a string");
+        expiries_s.push(time.parse::<jiff::Timestamp>().expect("a time").as_second());
+        let metadata = server.read("kv/metadata/temporary").await;
+        assert_eq!(metadata["delete_version_after"], "9h0m0s");
+    }
+    assert!(expiries_s[0].abs_diff(expiries_s[1]) <= 10, "{expiries_s:?}");
+    servers.import(&[], 0).await.assert_nothing_copied();
+}
+
+#[tokio::test]
+async fn an_overwrite_destroys_no_version_at_the_version_limit() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
+    servers.import(&[], 0).await;
+    for number in 1..=10 {
+        put(conclave, "own", &format!("HIDDEN-{number}")).await;
+    }
+    vault.write("kv/metadata/own", json!({"max_versions": 1})).await;
+    put(vault, "own", "HIDDEN-first").await;
+    servers.import(&["--overwrite", "kv/own"], 0).await;
+    put(vault, "own", "HIDDEN-second").await;
+    servers.import(&[], 0).await;
+
+    assert_eq!(
+        conclave.read("kv/data/own").await["data"]["value"],
+        "HIDDEN-second"
+    );
+    assert_eq!(conclave.read("kv/metadata/own").await["max_versions"], 1);
+    conclave.write("kv/undelete/own", json!({"versions": [1]})).await;
+    assert_eq!(
+        conclave.read("kv/data/own?version=1").await["data"]["value"],
+        "HIDDEN-1"
+    );
+}
+
 /// A Vault with the KV v2 mount `kv`, and an empty cluster. The import reaches each through a proxy.
 struct Servers {
     cluster: TestCluster,
