@@ -4,6 +4,7 @@ import { Plus, Settings2, SlidersHorizontal, Trash2 } from "lucide";
 import { ofKind } from "../../api/kinds";
 import { authTraits, loadMounts, type Mount, useMounts } from "../../api/mounts";
 import { useSession } from "../../api/session";
+import { loadItems } from "../../api/tasks";
 import {
   Async,
   Banner,
@@ -26,6 +27,7 @@ import { navigate, useRoute } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { trimSlashes } from "../../lib/vaultLinks";
 import { historyItem, objectHistoryHref } from "../history/links";
+import type { Person } from "../people/model";
 import type { Frame } from "./Collection";
 import {
   ANY_METHOD,
@@ -154,6 +156,19 @@ function EnableDialog() {
   );
 }
 
+/** The offboarded people with a login at this method, whom one that replaces it would not know. */
+async function offboardedAt({ kind, namespace, path }: Mount): Promise<string> {
+  // Their credentials are deleted with them.
+  if (kind === "userpass" || kind === "approle") return "";
+  const signal = AbortSignal.timeout(10_000);
+  const list = await loadItems<Person>("people/list", namespace, {}, Infinity, signal).catch(() => undefined);
+  const names = (list?.items ?? [])
+    .filter((person) => person.is_disabled && person.logins.some((login) => login.mount === path))
+    .map((person) => person.name);
+  if (!list || list.unknown.length > 0) names.push("not everyone could be listed");
+  return names.join(", ");
+}
+
 function AuthMethod({ mount, offered }: { mount: Mount; offered: MethodTab[] }) {
   const { namespace, command, href } = useScope();
   const { query } = useRoute();
@@ -174,9 +189,14 @@ function AuthMethod({ mount, offered }: { mount: Mount; offered: MethodTab[] }) 
   const canConfigure = !!config && !!can?.(path, "update");
   async function remove() {
     const isOwn = caller.identity?.auth_accessor === mount.accessor;
+    const offboarded = await offboardedAt(mount);
+    const warning =
+      offboarded &&
+      ` An auth method that replaces it may let offboarded people in again (${offboarded}), so disable their accounts at the provider.`;
+    const message = `Nobody can log in with it, and all its tokens are revoked immediately.${isOwn ? " You logged in with it, so you will be logged out." : ""}${warning}`;
     const isRemoved = await confirm({
       title: `Remove the auth method ${name}?`,
-      message: `Nobody can log in with it, and all its tokens are revoked immediately.${isOwn ? " You logged in with it, so you will be logged out." : ""}`,
+      message: <SafeText text={message} />,
       confirmLabel: "Remove",
       isDangerous: true,
       typeToConfirm: name,

@@ -415,6 +415,22 @@ async fn ci_roles_are_bound_to_the_audience_repository_branch_and_event() {
             assert_eq!(updated["app"]["login"], expected, "{options}");
         }
 
+        let update = format!("app update {platform}");
+        fixture.run(&format!("{update} --event push")).await;
+        let id = expected["repository_id"].as_str().expect("an ID");
+        let rename = format!("{update} --{platform} acme/store --repository-id {id} --branch next");
+        assert_eq!(
+            fixture.json(&rename).await["app"]["login"]["events"],
+            json!(["push"])
+        );
+        let other = format!("{update} --{platform} acme/other --environment production");
+        assert_contains(&fixture.run(&other).await, "does not require the event push");
+        let output = fixture.run(&format!("{update} --branch main")).await;
+        assert_eq!(
+            output.contains("protection of the environment"),
+            platform == "gitlab"
+        );
+
         let change = format!("app change {platform} --{platform} acme/shop --environment production");
         assert_contains(&fixture.run(&change).await, "Prefer --repository-id");
         let (environment, protected) = (("environment", "production"), ("environment_protected", "true"));

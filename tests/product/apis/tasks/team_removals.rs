@@ -148,6 +148,7 @@ async fn a_former_name_removes_no_namesake(fixture: &Fixture, issuer: &Issuer) {
         entity_id(&hire).await,
     );
     fixture.fail(removal, 5, &hire_id).await;
+    fixture.fail(removal, 5, "smith@example.org").await;
     fixture
         .fail(&format!("{removal} --if-exists"), 5, "former name")
         .await;
@@ -167,18 +168,42 @@ async fn offboarded_people_stay_locked_out_of_a_new_setup() {
     let fixture = Fixture::start().await;
     let issuer = Issuer::set_up(&fixture).await;
     issuer.log_in(&fixture, "ada", &[]).await;
+    issuer.log_in(&fixture, "yva", &[]).await;
     fixture.run("user offboard ada@example.org --yes").await;
-    assert_contains(
-        &fixture.run("sso delete --yes").await,
-        "teams must name them again",
-    );
+    let named = "offboarded people in again (ada@example.org)";
+    for unconfirmed in ["sso delete", "auth delete oidc"] {
+        fixture.fail(unconfirmed, 2, named).await;
+    }
+    let deletion = fixture.run("sso delete --yes").await;
+    assert_contains(&deletion, "teams must name them again");
+    assert_contains(&deletion, named);
     let setup = fixture
         .task(&fixture.root, "sso/setup", &issuer.setup_request())
         .await;
-    assert_contains(&setup.expect(200).json().to_string(), "stay locked out");
+    assert_contains(
+        &setup.expect(200).json().to_string(),
+        "are blocked: ada@example.org",
+    );
     let claims = json!({"sub": "id-ada", "email": "ada@example.org"});
     assert_ne!(issuer.try_login(&fixture, "auth/oidc", claims).await.status, 200);
     issuer.log_in(&fixture, "bob", &[]).await;
+
+    // Yva has not logged in since the new setup.
+    let preview = fixture.json("user offboard yva@example.org --dry-run").await;
+    assert_contains(&preview["remaining"].to_string(), "auth/oidc/id-yva");
+    let link = "user link yva@example.org auth/oidc";
+    fixture
+        .fail(&format!("{link}/id-other --yes"), 3, "there is no login")
+        .await;
+    let offboarding = fixture.run("user offboard yva@example.org --yes").await;
+    assert_contains(&offboarding, "Disable their account at the provider");
+    fixture.run(&format!("{link}/id-yva --yes")).await;
+    let claims = json!({"sub": "id-yva", "email": "yva@example.org"});
+    assert_ne!(issuer.try_login(&fixture, "auth/oidc", claims).await.status, 200);
+    assert_contains(
+        &fixture.run("auth delete oidc --yes").await,
+        "offboarded people in again",
+    );
 }
 
 async fn edits_block_no_removal(fixture: &Fixture, issuer: &Issuer) {

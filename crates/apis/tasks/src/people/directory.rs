@@ -223,6 +223,14 @@ impl Account {
         self.person.logins.iter().any(|login| login.accessor == accessor)
     }
 
+    /// Their latest login at a removed auth method of this one's type, unless they have a login at this one.
+    pub(super) fn former_login(&self, mount: &AuthMount) -> Option<&PersonLogin> {
+        let mut logins = self.person.logins.iter();
+        logins
+            .rfind(|login| removed_provider(login) == Some(mount.method.as_str()))
+            .filter(|_| !self.has_login_at(&mount.accessor))
+    }
+
     /// Their names, those of their certificates, and the local parts of both, in lowercase.
     pub(super) fn similar_names(&self) -> BTreeSet<String> {
         let certificates = self
@@ -282,6 +290,12 @@ pub(super) fn is_behind_caller(inquiry: &Inquiry, principal: &str) -> bool {
     chain
         .take_while(|link| link.entity_id.is_none())
         .any(|link| link.principal.as_deref() == Some(principal))
+}
+
+/// The type of a login's auth method, if that was removed and a provider has the account. Only the accessor still names it.
+pub(super) fn removed_provider(login: &PersonLogin) -> Option<&str> {
+    let (method, _) = login.accessor.strip_prefix("auth_")?.split_once('_')?;
+    (login.mount.is_empty() && matches!(method, "oidc" | "jwt" | "ldap" | "github")).then_some(method)
 }
 
 pub(super) fn former_entities(alias: &Alias) -> BTreeSet<&str> {

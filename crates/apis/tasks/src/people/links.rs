@@ -154,7 +154,12 @@ impl Linking {
 
     async fn link_login(&mut self) -> Result<(), TaskError> {
         let other = match self.login.starts_with("auth/") {
-            true => account_at(&self.inquiry, &self.login).await?,
+            true => match account_at(&self.inquiry, &self.login).await {
+                Err(error) if error.code == ErrorCode::NotFound => {
+                    self.former_account().await?.ok_or(error)?
+                }
+                account => account?,
+            },
             false => directory::resolve_target(&self.inquiry, &self.login, self.report.dry_run).await?,
         };
         if other.person.has_entity() || !self.login.starts_with("auth/") {
@@ -200,6 +205,15 @@ impl Linking {
             json!({ "to_entity_id": id, "from_entity_ids": [other_id] }),
         )
         .await
+    }
+
+    /// A login that has not been used yet, but has the name of the person's login at a removed auth method.
+    async fn former_account(&self) -> Result<Option<Account>, TaskError> {
+        let mounts = self.inquiry.auth_mounts(self.inquiry.api.namespace()).await?;
+        Ok(mounts.iter().find_map(|mount| {
+            let name = &self.account.former_login(mount)?.name;
+            (self.login == format!("{}{name}", mount.path)).then(|| Account::of_user(mount, name))
+        }))
     }
 
     /// Moves a login to a new entity, which is disabled if the person is.

@@ -171,8 +171,8 @@ async fn directory_advice(
     let state = match inquiry.tolerate(&subject, check::find_user(api, &mount.path, name).await)? {
         Some(None) if follows_renames => {
             return Ok(format!(
-                "The directory no longer has {name}. If the account was only renamed, it stays locked out here, but disable it \
-                 in the directory too."
+                "The directory no longer has {name}. If the account was only renamed, this auth method rejects it, but one that \
+                 replaces it will not. Disable it in the directory too."
             ));
         }
         Some(None) => {

@@ -11,7 +11,7 @@ use conclave_proto::{
     reports::{ExposureKind, ExposureRow},
     tasks::people::{Person, Question, RemainingAccess, RemainingKind},
 };
-use conclave_types::name::matches_glob;
+use conclave_types::{name::matches_glob, shell::shell_word};
 use futures::FutureExt;
 use serde_json::Value;
 
@@ -42,6 +42,9 @@ pub(super) async fn find(
         let mounts = inquiry.tolerate("Auth methods", inquiry.auth_mounts(&namespace).await)?;
         for mount in mounts.unwrap_or_default() {
             open.extend(questions::about_method(inquiry, account, &mount).await);
+            if mount.namespace == inquiry.api.namespace() {
+                remaining.extend(unlinked_login(account, &mount));
+            }
             match AuthKind::parse(&mount.method) {
                 Some(Cert) => remaining.extend(cert_roles(inquiry, account, &mount).await?),
                 Some(Ldap | Github) => {
@@ -84,6 +87,12 @@ pub(super) async fn find(
         remaining.push(item(RemainingKind::External, "the policy decision point", advice));
     }
     for login in &account.person.logins {
+        if directory::removed_provider(login).is_some() {
+            let name = format!("{} at a removed auth method", login.name);
+            let advice = "Disable their account at the provider too, or they can log in again at another auth method that trusts it.";
+            remaining.push(item(RemainingKind::Provider, &name, advice));
+            continue;
+        }
         let advice = match AuthKind::parse(&login.method) {
             Some(Oidc | Jwt) => {
                 "Disable their account at the provider too, or they can log in again at another auth method or namespace that trusts it."
@@ -141,6 +150,23 @@ pub(super) fn item(kind: RemainingKind, name: &str, advice: &str) -> RemainingAc
         person_id: None,
         namespace: None,
     }
+}
+
+/// An auth method that may have replaced theirs. Only an administrator knows whether it has the same provider: at another one,
+/// the link would give a stranger's account this entity.
+fn unlinked_login(account: &Account, mount: &AuthMount) -> Option<RemainingAccess> {
+    let login = format!("{}{}", mount.path, account.former_login(mount)?.name);
+    let mut command = format!("conclave user link {} {}", account.person.id, shell_word(&login));
+    if !mount.namespace.is_empty() {
+        command = format!("{command} --namespace {}", shell_word(&mount.namespace));
+    }
+    let advice = format!(
+        "If it has the same provider as their removed auth method, they can log in here as a new person until you run `{command}`."
+    );
+    Some(RemainingAccess {
+        namespace: Some(mount.namespace.clone()),
+        ..item(RemainingKind::Provider, &mount.path, &advice)
+    })
 }
 
 /// Each first login creates an entity, so one person can have several.

@@ -266,9 +266,11 @@ impl Plan {
                 .remaining
                 .retain(|clause| !clause.contains(&format!(" auth/{auth_path}/")));
             self.warn(format!(
-                "everyone who logged in at auth/{auth_path}/ is a new person after a new setup, so teams must name them again. \
-                 Offboarded people stay locked out only if that setup comes while the auth method can still be restored"
+                "everyone who logged in at auth/{auth_path}/ is a new person after a new setup, so teams must name them again"
             ));
+            if let Some(warning) = crate::sso::offboarded::deletion_warning(api, &auth_path).await {
+                self.warn(warning);
+            }
             let path = format!("sys/auth/{auth_path}");
             self.permissions.require(&path, &["delete", "sudo"]);
             changes.objects.push(Change::Delete("auth method", path));

@@ -3,7 +3,7 @@
 
 mod administrators;
 pub mod ldap;
-mod offboarded;
+pub(crate) mod offboarded;
 mod settings;
 mod test_login;
 

@@ -1,4 +1,4 @@
-//! Keeps offboarded people locked out when single sign-on is deleted and set up again.
+//! Blocks the login names of offboarded people when single sign-on is deleted and set up again.
 //!
 //! A first login at the new auth method would create an enabled entity. So each disabled entity gets its former login there.
 //! The provider may be another one, at which that name is a stranger's. That must gain nothing, so enabled entities get none.
@@ -12,7 +12,29 @@ use conclave_proto::tasks::{
     TaskReport,
     people::{Person, SearchRequest},
 };
+use futures::{FutureExt, future::BoxFuture};
 use serde_json::json;
+
+/// Names the offboarded people who have a login at an auth method that is about to be deleted.
+pub(crate) fn deletion_warning<'a>(api: &'a Api, auth_path: &str) -> BoxFuture<'a, Option<String>> {
+    let mount = format!("auth/{auth_path}/");
+    async move {
+        let names = match disabled_people(api).await {
+            Ok(mut people) => {
+                people.retain(|person| person.logins.iter().any(|login| login.mount == mount));
+                Vec::from_iter(people.into_iter().map(|person| person.name)).join(", ")
+            }
+            Err(_) => "they could not be listed".to_owned(),
+        };
+        (!names.is_empty()).then(|| {
+            format!(
+                "an auth method that replaces {mount} may let offboarded people in again ({names}), so disable their \
+                 accounts at the provider"
+            )
+        })
+    }
+    .boxed()
+}
 
 /// Locks them out of a new auth method. The setup is complete by then, so a failure is a warning.
 pub(super) async fn lock_out(api: &Api, mount: &AuthMount, report: &mut TaskReport) {
@@ -59,8 +81,8 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
     }
     if !locked_names.is_empty() {
         warnings.push(format!(
-            "these offboarded people stay locked out under their former login names: {}. If this is another provider, at which \
-             such a name is someone else's, run `conclave user unlink`",
+            "the former login names of these offboarded people are blocked: {}. They can log in under a new name, so disable \
+             their accounts at the provider. If this is another provider, at which such a name is someone else's, run `conclave user unlink`",
             locked_names.join(", ")
         ));
     }

@@ -396,8 +396,9 @@ async fn delete(
         Lookup::Missing => return if_exists.on_missing(path.not_found(session), format),
     };
     let condition = if_it_existed(entry.is_some());
+    let kind = entry.as_ref().and_then(|entry| AuthKind::parse(&entry.kind));
     if let Some(entry) = entry {
-        if AuthKind::parse(&entry.kind) == Some(AuthKind::Token) {
+        if kind == Some(AuthKind::Token) {
             return Err(CliError::Invalid(format!(
                 "{subject} is built in, and cannot be deleted"
             )));
@@ -419,11 +420,24 @@ async fn delete(
     } else {
         ""
     };
-    confirmation.require(&format!(
+    let mut question = format!(
         "Delete the auth method {subject} with {contents}? The tokens that it issued are revoked permanently{own_login}."
-    ))?;
+    );
+    let offboarded = match kind {
+        // Their credentials are deleted with them.
+        Some(AuthKind::Userpass | AuthKind::Approle) => None,
+        _ => conclave_cli_tasks::offboarded_warning(session, &path.to_string()).await,
+    };
+    if let Some(warning) = &offboarded {
+        question = format!("{question} {warning}");
+    }
+    confirmation.require(&question)?;
     // A second attempt would be denied if the first one revoked the caller's token.
     session.send(VaultRequest::delete(&path.route())).await?;
+    // With `--yes`, the question was not shown.
+    if let Some(warning) = &offboarded {
+        session.warn(warning);
+    }
     format.print(&json!({"path": path.to_string(), "removed": true}), || {
         format!(
             "The auth method {subject} is deleted with {contents}, and its tokens are revoked{condition}. For seven days, \

@@ -151,7 +151,8 @@ impl LoginArgs {
     /// `ci` is a copy of `old`, unless the options name a repository.
     fn update_ci(&self, ci: &mut CiLogin, old: &CiLogin) {
         ci.audience = self.audience.as_ref().or(old.audience.as_ref()).cloned();
-        if !ci.repository.eq_ignore_ascii_case(&old.repository) {
+        let has_same_id = ci.repository_id.is_some() && ci.repository_id == old.repository_id;
+        if !has_same_id && !ci.repository.eq_ignore_ascii_case(&old.repository) {
             return;
         }
         ci.repository_id = self
@@ -280,12 +281,23 @@ pub(super) fn describe(login: &AppLogin) -> String {
 
 /// A warning for each binding of a CI login that its successor lacks.
 pub(super) fn lost_bindings(old: &AppLogin, new: &AppLogin) -> Vec<String> {
+    let is_gitlab = matches!((old, new), (AppLogin::Gitlab(_), AppLogin::Gitlab(_)));
     let (AppLogin::Github(old) | AppLogin::Gitlab(old), AppLogin::Github(new) | AppLogin::Gitlab(new)) =
         (old, new)
     else {
         return Vec::new();
     };
+    let events = |ci: &CiLogin| (!ci.events.is_empty()).then(|| ci.events.join(" or "));
+    // GitLab's role requires a protected environment only if it has no branch.
+    let protected = |ci: &CiLogin| {
+        ci.environment
+            .clone()
+            .filter(|_| is_gitlab && ci.branch.is_none())
+    };
+    let old_protected = protected(old).filter(|_| new.environment.is_some());
     [
+        ("event", &events(old), &events(new)),
+        ("protection of the environment", &old_protected, &protected(new)),
         ("repository ID", &old.repository_id, &new.repository_id),
         ("branch", &old.branch, &new.branch),
         ("environment", &old.environment, &new.environment),

@@ -7,6 +7,7 @@
 //! | `links` | `user link` and `unlink` |
 //! | `names` | finds the userpass user that a name means |
 //! | `offboard` | `user offboard` |
+//! | `offboarded` | names the offboarded people of an auth method before its deletion |
 //! | `roles` | the live view of applications, for `conclave app` |
 //! | `views` | the list and details of people |
 
@@ -15,10 +16,12 @@ mod history;
 mod links;
 mod names;
 mod offboard;
+mod offboarded;
 pub(crate) mod roles;
 mod views;
 
 pub(crate) use names::find_people;
+pub use offboarded::offboarded_warning;
 
 use crate::removal::OnAbsent;
 use clap::{Args, Subcommand};

@@ -2,6 +2,7 @@
 
 use crate::{
     access::is_old_node,
+    people::offboarded_warning,
     removal::warn_of_widening,
     report::{print_removal, run_task},
 };
@@ -34,6 +35,9 @@ impl Deletion {
         if_exists: Option<IfExists>,
         format: Format,
     ) -> Result<(), CliError> {
+        // A setup that cannot be shown must still be deletable.
+        let setup: Option<Value> = super::find(session, &format!("{task}/show")).await.ok().flatten();
+        let path = setup.as_ref().and_then(|setup| setup["path"].as_str());
         if !self.dry_run {
             warn_of_widening(
                 session,
@@ -41,13 +45,17 @@ impl Deletion {
                 &SsoRemoveRequest { dry_run: true },
             )
             .await;
-            self.confirmation.require(&format!(
+            let mut question = format!(
                 "Delete {noun}? Everyone who used it is logged out. After a new setup they are new people, whom no team \
                  names."
-            ))?;
+            );
+            if let Some(path) = path
+                && let Some(warning) = offboarded_warning(session, &format!("auth/{path}/")).await
+            {
+                question = format!("{question} {warning}");
+            }
+            self.confirmation.require(&question)?;
         }
-        // A setup that cannot be shown must still be deletable.
-        let setup: Option<Value> = super::find(session, &format!("{task}/show")).await.ok().flatten();
         let request = SsoRemoveRequest {
             dry_run: self.dry_run,
         };
@@ -59,11 +67,7 @@ impl Deletion {
             );
         }
         print_removal(&report, &format!("a setup of {noun}"), format)?;
-        let Some(path) = setup
-            .as_ref()
-            .and_then(|setup| setup["path"].as_str())
-            .filter(|_| !self.dry_run)
-        else {
+        let Some(path) = path.filter(|_| !self.dry_run) else {
             return Ok(());
         };
         // A later node fails the task itself.

@@ -211,9 +211,20 @@ async fn entity_ids(
         Some(ids) => format!("now names {}", ids.join(", ")),
         None => "you may not look up who has it now".to_owned(),
     };
+    let members: Vec<String> = users
+        .iter()
+        .filter(|user| renamed_ids.contains(&user.id))
+        .map(|user| {
+            format!(
+                "{} ({})",
+                user.current_name.as_ref().unwrap_or(&user.name),
+                user.id
+            )
+        })
+        .collect();
     Err(CliError::Invalid(format!(
         "{name} is a former name of the member {}, and {holders}; nothing was changed. Give the ID",
-        renamed_ids.join(", ")
+        members.join(", ")
     )))
 }
 

@@ -1,0 +1,36 @@
+//! Names the offboarded people of an auth method before its deletion. A new auth method does not know their logins.
+
+use crate::report::query;
+use conclave_cli_connection::vault::VaultSession;
+use conclave_proto::tasks::people::{ListedPerson, SearchPage, SearchRequest};
+
+/// The sentence for the confirmation. `mount` is a path such as `auth/github/`. `None` if no offboarded person has a login there.
+pub async fn offboarded_warning(session: &VaultSession, mount: &str) -> Option<String> {
+    let (mut request, mut names, mut is_complete) = (SearchRequest::default(), Vec::new(), true);
+    loop {
+        let Ok(page) = query::<SearchPage<ListedPerson>>(session, "people/list", &request).await else {
+            is_complete = false;
+            break;
+        };
+        is_complete &= page.unknown.is_empty();
+        for ListedPerson { person, .. } in page.items {
+            if person.is_disabled && person.logins.iter().any(|login| login.mount == mount) {
+                names.push(person.name);
+            }
+        }
+        request.after = page.next;
+        if request.after.is_none() {
+            break;
+        }
+    }
+    if !is_complete {
+        names.push("not everyone could be listed".to_owned());
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "An auth method that replaces {mount} may let offboarded people in again ({}), so disable their accounts at \
+             the provider.",
+            names.join(", ")
+        )
+    })
+}
