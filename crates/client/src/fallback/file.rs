@@ -189,29 +189,13 @@ impl FallbackFile {
         ))
     }
 
-    /// Takes the place of [`Self::save`] for values that the application cannot use. The previous file stays without a new
-    /// confirmation, unless one of its secrets is gone or has new limits. Returns a warning, if there was such a file.
-    pub fn keep_previous(&mut self, secrets: &[&NamedValue]) -> Option<String> {
+    /// The file's values, whatever their age, if it is for this caller and selection.
+    pub fn stored_secrets(&self) -> Option<Vec<NamedValue>> {
         let Content { scope, snapshot, .. } = self.read().ok()?;
-        if scope.difference(&self.scope).is_some() {
-            return None;
-        }
-        let is_valid = |stored: &NamedValue| {
-            secrets.iter().any(|fresh| {
-                (&fresh.name, &fresh.mount_id) == (&stored.name, &stored.mount_id)
-                    && (fresh.version != stored.version || fresh.limits == stored.limits)
-            })
-        };
-        if let Some(NamedValue { name, .. }) = snapshot.secrets.iter().find(|stored| !is_valid(stored)) {
-            let clause = self.delete()?;
-            return Some(format!(
-                "the current values cannot be used, and the stored {name:?} is gone or has new limits; {clause}"
-            ));
-        }
-        let path = self.settings.path.display();
-        Some(format!(
-            "the current values cannot be used, so the fallback file {path} keeps the previous ones until it is too old"
-        ))
+        scope
+            .difference(&self.scope)
+            .is_none()
+            .then_some(snapshot.secrets)
     }
 
     /// Makes the next [`Self::save`] write, even if no version has changed.

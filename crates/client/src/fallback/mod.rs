@@ -150,7 +150,10 @@ impl FallbackFile {
             ClusterState::NotReady => "no node is ready",
             ClusterState::Sealed if self.settings.is_used_when_sealed => "the nodes are sealed",
             ClusterState::Sealed => {
-                return Err("a node is sealed, which may be meant to stop access".to_owned());
+                let option = "--fallback-when-sealed, or is_used_when_sealed in Rust";
+                return Err(format!(
+                    "a node is sealed, which may be meant to stop access (see {option})"
+                ));
             }
             ClusterState::Untrusted => return Err("a node's certificate is not trusted".to_owned()),
             ClusterState::Denying => return Err("a node rejects the client certificate".to_owned()),

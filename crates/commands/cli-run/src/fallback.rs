@@ -1,11 +1,16 @@
 //! The options of `run --fallback`, and the messages about its file. `conclave-client` decides when the file is used.
 
-use crate::{CliError, output::Format, selection::Selection, session::Session, units};
+use crate::{CliError, output::Format, selection::Selection, session::Session, stores::Stores, units};
 use clap::Args;
-use conclave_client::{ClientError, Fallback, FallbackFile, Snapshot, store::NamedValue};
+use conclave_client::{Client, Fallback, FallbackFile, Snapshot, store::NamedValue};
 use conclave_env::names::Objects;
 use serde_json::json;
-use std::{collections::BTreeSet, fs, mem, path::PathBuf, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, mem,
+    path::PathBuf,
+    time::Duration,
+};
 
 const MAX_AGE_MAX_S: u64 = 365 * 86_400;
 
@@ -122,14 +127,38 @@ impl RunFallback {
         self.warn(warning);
     }
 
-    /// Does [`FallbackFile::keep_previous`].
-    pub(crate) fn keep_previous(&mut self, secrets: &[&NamedValue]) {
-        let had_file = self.exists();
-        let warning = self.file.keep_previous(secrets);
-        if had_file && !self.exists() {
-            (self.has_file, self.is_revoked) = (false, true);
+    /// Takes the place of [`Self::save`] for values that the program cannot use. The previous file stays without a new
+    /// confirmation, but only if the cluster shows that all its versions are still readable, with the same limits.
+    pub(crate) async fn keep_previous(
+        &mut self,
+        client: &Client,
+        stores: &Stores,
+        current: &BTreeMap<String, NamedValue>,
+    ) {
+        let Some(stored_secrets) = self.file.stored_secrets() else {
+            return;
+        };
+        for stored in &stored_secrets {
+            let result = match current.get(&stored.name) {
+                Some(fresh) if fresh.mount_id != stored.mount_id => Ok(false),
+                Some(fresh) if fresh.version == stored.version => Ok(fresh.limits == stored.limits),
+                Some(_) => stores.is_still_readable(client, stored).await,
+                None => Ok(false),
+            };
+            let problem = match result {
+                Ok(true) => continue,
+                Ok(false) => "is gone or has new limits".to_owned(),
+                Err(error) => format!("cannot be checked: {error}"),
+            };
+            let (name, version) = (&stored.name, stored.version);
+            return self.delete(&format!(
+                "the current values cannot be used, and the stored version {version} of {name:?} {problem}"
+            ));
         }
-        self.warn(warning);
+        let path = self.path.display();
+        self.warn(Some(format!(
+            "the current values cannot be used, so the fallback file {path} keeps the previous ones until it is too old"
+        )));
     }
 
     /// Whether the file has gone since the last save, as it does when another start is denied.
@@ -152,12 +181,12 @@ impl RunFallback {
         fs::metadata(&self.path).is_ok_and(|file| file.len() > 0)
     }
 
-    /// Deletes the file after a request of a watch was denied.
-    pub(crate) fn delete(&mut self, denial: &ClientError) {
+    /// Deletes the file, and tells the user why.
+    pub(crate) fn delete(&mut self, reason: &str) {
         self.has_file = false;
         if let Some(clause) = self.file.delete() {
             self.is_revoked = true;
-            self.warn(Some(format!("{denial}; {clause}")));
+            self.warn(Some(format!("{reason}; {clause}")));
         }
     }
 

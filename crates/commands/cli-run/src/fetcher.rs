@@ -85,7 +85,7 @@ impl<'a> Fetcher<'a> {
                 && fallback.file.is_revoked_by(self.session.client(), &error).await
             {
                 fallback.needs_login = true;
-                fallback.delete(&error);
+                fallback.delete(&error.to_string());
             }
         }
         has_new_token
@@ -168,21 +168,21 @@ impl<'a> Fetcher<'a> {
 
     /// Call it once the program's values have been checked. Only usable ones are saved, because nobody can correct a secret
     /// during an outage. After a start from the file, this reports that instead.
-    pub(super) fn update_fallback(&mut self, is_usable: bool) {
+    pub(super) async fn update_fallback(&mut self, is_usable: bool) {
         let Some(fallback) = &mut self.fallback else {
             return;
         };
-        let secrets: Vec<&NamedValue> = self.secrets.values().collect();
         if let Some((reason, age)) = self.offline_start {
             fallback.report_use(reason, age, is_usable);
         } else if !is_usable {
-            fallback.keep_previous(&secrets);
+            let (client, stores) = (self.session.client(), &self.selection.stores);
+            fallback.keep_previous(client, stores, &self.secrets).await;
         } else {
             // A token outlives its role, so only a login shows whether another start's denial applies here too.
             if fallback.was_deleted_elsewhere() && self.session.repeat_login() {
                 fallback.await_login();
             }
-            let mut snapshot = Snapshot::new(secrets);
+            let mut snapshot = Snapshot::new(self.secrets.values().collect());
             snapshot.omissions.clone_from(&self.omissions);
             snapshot.mounts.clone_from(&self.selection.stores.qualified);
             fallback.save(&snapshot);
@@ -195,7 +195,7 @@ impl<'a> Fetcher<'a> {
             && fallback.file.is_revoked_by(self.session.client(), error).await
             && !self.session.is_token_expiry(error).await
         {
-            fallback.delete(error);
+            fallback.delete(&error.to_string());
         }
     }
 
@@ -389,11 +389,15 @@ impl<'a> Fetcher<'a> {
             return Ok(());
         };
         let (qualifier, location) = self.selection.stores.mount_of(prefix);
-        let message = format!(
-            "no secrets that you can see under {location}{}: check the prefix {prefix:?}, --mount, and that you have \
-             `info` on them (for a token, `list` on their metadata/ paths); for the fields of one secret, use --fields-of",
-            &prefix[qualifier.len()..]
-        );
+        let path = format!("{location}{}", &prefix[qualifier.len()..]);
+        let mut known_names = self.secrets.keys();
+        let message = match known_names.any(|name| self.selection.stores.is_below(prefix, name)) {
+            true => format!("the last secret under {path} was deleted"),
+            false => format!(
+                "no secrets that you can see under {path}: check the prefix {prefix:?}, --mount, and that you have \
+                 `info` on them (for a token, `list` on their metadata/ paths); for the fields of one secret, use --fields-of"
+            ),
+        };
         Err(omissions::empty_prefix_error(message, prefix, omissions))
     }
 }

@@ -177,7 +177,7 @@ impl Run {
             }
             error => error,
         };
-        fetcher.update_fallback(values.is_ok());
+        fetcher.update_fallback(values.is_ok()).await;
         if let Ok(values) = &values {
             report_shadowed(&values.shadowed, format);
             if self.signal.is_some() && values.files.is_empty() {

@@ -7,7 +7,7 @@ use crate::{
 };
 use conclave_client::{
     Client, ClientError, Omission, PartialValues,
-    store::{Location, NamedValue, SecretPage, SecretSelector},
+    store::{Location, NamedValue, SecretPage, SecretSelector, VersionStatus},
 };
 use std::collections::BTreeMap;
 
@@ -71,6 +71,26 @@ impl Stores {
             name.insert_str(0, qualifier);
         }
         Ok(page)
+    }
+
+    /// Whether this version can still be read, with the same limits. It uses the metadata, because a read could use up a new
+    /// read limit.
+    pub(crate) async fn is_still_readable(
+        &self,
+        client: &Client,
+        value: &NamedValue,
+    ) -> Result<bool, ClientError> {
+        let (qualifier, location) = self.mount_of(&value.name);
+        let secret = client
+            .store(location)
+            .info(&value.name[qualifier.len()..])
+            .await?;
+        let limits = value.limits.map(|limits| (limits.expires_ms, limits.reads_left));
+        Ok(secret.versions.iter().any(|version| {
+            version.version == value.version
+                && version.state == VersionStatus::Enabled
+                && limits == Some((version.expires_ms, version.reads_left))
+        }))
     }
 
     pub(crate) async fn get_available(

@@ -80,7 +80,7 @@ impl<'a, 'session> Watcher<'a, 'session> {
             }
             match self.check().await {
                 Ok(values) => {
-                    self.fetcher.update_fallback(true);
+                    self.fetcher.update_fallback(true).await;
                     backoff.reset();
                     self.has_failed = false;
                     omissions::report(&self.fetcher.new_omissions(), Format::Text);
@@ -203,7 +203,7 @@ impl<'a, 'session> Watcher<'a, 'session> {
         }
         let values = self.program_values();
         if values.is_err() {
-            self.fetcher.update_fallback(false);
+            self.fetcher.update_fallback(false).await;
         }
         values.map(Some)
     }

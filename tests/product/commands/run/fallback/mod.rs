@@ -6,6 +6,7 @@ mod watch;
 
 use super::{assert_fails, cluster_with, printed, rotate, run_script};
 use crate::commands::laptop;
+use conclave_client::store::Location;
 use conclave_testkit::{TestCluster, programs::assert_succeeded, vault::Vault};
 use rustix::process::Signal;
 use serde_json::json;
@@ -136,7 +137,7 @@ async fn sealed_nodes_need_an_option() {
     assert_fails(
         &mut run(&cluster, PREFIX, DIAGNOSING),
         6,
-        "because a node is sealed",
+        "because a node is sealed, which may be meant to stop access (see --fallback-when-sealed",
     );
     let mut allowed = run(&cluster, &format!("{PREFIX} --fallback-when-sealed"), DIAGNOSING);
     assert_eq!(printed_offline(&mut allowed, "the nodes are sealed"), "one");
@@ -239,6 +240,38 @@ async fn a_failed_start_keeps_the_previous_file_unless_one_of_its_secrets_is_gon
     cluster.client().delete("app/B").await.expect("a deletion");
     assert_fails(&mut run(&cluster, PREFIX, ONLINE), 5, "secrets.age was deleted");
     assert!(!file_path(&cluster).exists());
+}
+
+#[tokio::test]
+async fn a_failed_start_keeps_a_replaced_version_only_if_it_is_known_to_be_readable() {
+    let cluster = cluster_with(&[]).await;
+    let root = add_approle(&cluster).await;
+    let options = APPROLE.replace(PREFIX, "--env A=app/A#k");
+    let store_then_break = async || {
+        rotate(&cluster, "app/A", r#"{"k":"one"}"#).await;
+        assert_eq!(printed(&mut run(&cluster, &options, ONLINE)), "one");
+        rotate(&cluster, "app/A", r#"{"other":"two"}"#).await;
+        assert_fails(&mut run(&cluster, &options, ONLINE), 3, "keeps the previous ones");
+    };
+    let assert_deletes = |reason: &str| {
+        assert_fails(&mut run(&cluster, &options, ONLINE), 3, reason);
+        assert!(!file_path(&cluster).exists(), "{reason}");
+    };
+
+    store_then_break().await;
+    let store = cluster.client().store(&Location::default());
+    store.soft_delete("app/A", &[1]).await.expect("a deletion");
+    assert_deletes("is gone or has new limits");
+
+    store_then_break().await;
+    cluster.client().delete("app/A").await.expect("a deletion");
+    rotate(&cluster, "app/A", r#"{"other":"new"}"#).await;
+    assert_deletes("is gone or has new limits");
+
+    store_then_break().await;
+    let without_metadata = r#"path "secret/data/app/*" { capabilities = ["read"] }"#;
+    root.write_policy("app", without_metadata).await;
+    assert_deletes("cannot be checked");
 }
 
 #[tokio::test]

@@ -207,7 +207,33 @@ async fn neither_a_deletion_below_a_prefix_nor_a_rejected_value_costs_the_file()
     let output = supervisor.output();
     assert!(!output.contains("was deleted"), "{output}");
 
+    // An outage that interrupts the check of the stored version would delete the file.
+    drop(supervisor);
     cluster.kill(0).await;
     let mut command = run(&cluster, APPROLE, OFFLINE_FIRST);
     assert_eq!(printed_offline(&mut command, "no node can be reached"), "one");
+}
+
+#[tokio::test]
+async fn a_watch_with_a_rejected_value_notices_that_the_stored_version_is_destroyed() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    add_approle(&cluster).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    rotate(&cluster, "app/A", "a NUL byte: \0").await;
+    supervisor.wait_for("keeps the previous ones").await;
+    let store = cluster.client().store(&Location::default());
+    store.destroy_version("app/A", 1).await.expect("a deletion");
+    supervisor.wait_for("secrets.age was deleted").await;
+    assert!(!file_path(&cluster).exists());
+}
+
+#[tokio::test]
+async fn a_watch_reports_that_the_last_secret_below_a_prefix_was_deleted() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    add_approle(&cluster).await;
+    let supervisor = watch(&cluster, &format!("{FILE} {ONLINE}")).await;
+    cluster.client().delete("app/A").await.expect("a deletion");
+    supervisor
+        .wait_for("the last secret under secret/app/ was deleted")
+        .await;
 }
