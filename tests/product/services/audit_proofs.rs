@@ -661,7 +661,7 @@ async fn a_bundle_without_a_quorum_needs_a_later_one_with_a_quorum() {
     };
     let mut bundles = files(&folder, "bundle");
     remove_node_signatures(bundles.remove(0));
-    auditor.verify_archive(&folder);
+    assert_eq!(auditor.verification_problems(&folder, &[]), Vec::<String>::new());
 
     remove_node_signatures(bundles.pop().expect("there are two"));
     let refused = auditor
