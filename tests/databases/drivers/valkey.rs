@@ -58,6 +58,22 @@ async fn valkey_users_and_connections_follow_their_settings() {
         .await;
     assert!(renewal.status >= 400, "a lost user's lease must not be renewed");
     revoke(&fixture, &writer).await;
+
+    // Another connection's root rotation saves the users of this one too.
+    fixture
+        .postgres
+        .run("ACL SETUSER rotated on >rotated-secret +@all")
+        .await;
+    let login = json!({"username": "rotated", "password": "rotated-secret"});
+    let rotated = try_connection(&fixture, login).await.unwrap();
+    let saved_reader = fixture.issue(&role).await;
+    fixture
+        .write(&format!("database/rotate-root/{rotated}"), json!({}))
+        .await;
+    revoke(&fixture, &saved_reader).await;
+    fixture.postgres.stop().await;
+    fixture.postgres.restart().await;
+    assert_eq!(fixture.users().await, Vec::<String>::new());
 }
 
 /// PostgreSQL's driver has the same verifiers, but this server can change its certificate while it runs.

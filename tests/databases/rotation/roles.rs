@@ -208,6 +208,14 @@ async fn check_two_accounts(fixture: &Fixture) {
     assert_eq!(third.username, "blue");
     assert!(!must_rotate(fixture, &accessor));
     assert!(third.works(fixture).await && second.works(fixture).await && !first.works(fixture).await);
+
+    let path = "database/static-roles/blue";
+    let response = fixture.write(path, json!({"alternate_username": ""})).await;
+    assert!(
+        response["warnings"].to_string().contains("keeps its password"),
+        "{response}"
+    );
+    fixture.write(path, json!({"alternate_username": "green"})).await;
 }
 
 async fn check_statements_without_effect(fixture: &Fixture) {

@@ -1,6 +1,6 @@
-//! An administrator that something else in the cluster also uses is not rotated.
+//! An account that something else in the cluster also uses is not rotated.
 
-use super::{FIRST_PASSWORD, assert_error, role_body};
+use super::{FIRST_PASSWORD, Login, assert_error, create_role, role_body};
 use crate::fixture::{Credentials, Fixture, merged};
 use serde_json::{Value, json};
 
@@ -51,6 +51,7 @@ pub(super) async fn check_shared_administrator(fixture: &Fixture) {
         .await;
 
     fixture.mount("crm").await;
+    check_shared_static_account(fixture).await;
     let response = fixture
         .root
         .post("crm/static-roles/shared", role_body("shared", json!({})))
@@ -77,4 +78,23 @@ pub(super) async fn check_shared_administrator(fixture: &Fixture) {
         )
         .await;
     fixture.write(ROTATE, json!({})).await;
+}
+
+/// A second role is rejected in another mount, and through another address of the server.
+async fn check_shared_static_account(fixture: &Fixture) {
+    create_role(fixture, "solo", json!({})).await;
+    let pooled = merged(fixture.postgres.connection_config(), other_spelling(fixture));
+    fixture.write("database/config/pooled", pooled).await;
+    for (mount, connection) in [("crm", "pg"), ("database", "pooled")] {
+        let path = format!("{mount}/static-roles/second");
+        let role = role_body("solo", json!({"db_name": connection}));
+        assert_error(
+            fixture.root.post(&path, role).await,
+            400,
+            "of database/ uses the same account",
+        );
+    }
+    assert!(Login::read(fixture, "solo").await.works(fixture).await);
+    fixture.delete("database/config/pooled").await;
+    fixture.delete("database/static-roles/solo").await;
 }

@@ -5,6 +5,7 @@ use crate::{
     errors::{effect_failure, invalid_input},
     inventory::{RECONCILER, current_server},
     roles::Role,
+    rotation::shares_host,
     scope::Scope,
 };
 use conclave_database_driver::{
@@ -100,7 +101,16 @@ fn undo<'a>(scope: &'a EffectScope, effect: &'a Effect) -> BoxFuture<'a, Result<
             if effect.is_created && relation == ServerRelation::Same {
                 removal.creation = Creation::Confirmed(&mark);
             }
-            match (target.undo(removal).await.map_err(effect_failure)?, relation) {
+            let outcome = target.undo(removal).await.map_err(effect_failure)?;
+            // A server that has its accounts in memory has no identity.
+            if outcome != RemovalOutcome::Foreign
+                && server.id.is_none()
+                && may_be_saved(scope, &connection, effect).await
+            {
+                // The removal has succeeded even if the server cannot save.
+                let _ = target.persist().await;
+            }
+            match (outcome, relation) {
                 (_, ServerRelation::Other) => Err(other_server(effect)),
                 (RemovalOutcome::Removed, _) | (RemovalOutcome::Absent, ServerRelation::Same) => {
                     Ok(UndoOutcome::Removed)
@@ -118,6 +128,20 @@ fn undo<'a>(scope: &'a EffectScope, effect: &'a Effect) -> BoxFuture<'a, Result<
         }
     }
     .boxed()
+}
+
+/// Whether something other than its own connection may have saved a user, so that a restart would bring it back.
+async fn may_be_saved(scope: Scope<'_>, connection: &Connection, effect: &Effect) -> bool {
+    // The reconciliation removes an issued user that has returned as an unconfirmed one.
+    if !effect.is_created && effect.expires_ms.is_some() {
+        return true;
+    }
+    let connections = Connection::list(scope).await.unwrap_or_default();
+    connections.iter().any(|other| {
+        other.settings.id != connection.settings.id
+            && other.settings.rotation.has_rotated()
+            && shares_host(&other.settings, &connection.settings)
+    })
 }
 
 /// Ends the access of a user that may keep the administrator out of its database. The server's identity is unknown, so

@@ -96,7 +96,8 @@ pub(super) struct Settings {
     /// The existing user. A new role needs it
     #[arg(long, value_name = "USER", group = "settings")]
     username: Option<String>,
-    /// A second user with the same privileges. Rotations alternate between the two, so the previous password stays valid
+    /// A second user with the same privileges. Rotations alternate between the two, so the previous password stays valid.
+    /// An empty name removes it
     #[arg(long, value_name = "USER", group = "settings")]
     alternate_username: Option<String>,
     /// Rotate this often. A new role needs this or --schedule

@@ -46,6 +46,7 @@ pub(crate) use job::JOB;
 pub use metric_definitions::register as register_metrics;
 pub(crate) use root::{ROOT_SETTINGS, RootRotation, check_connection_deletion, configure_connection};
 pub(crate) use routes::routes;
+pub(crate) use sharing::shares_host;
 pub use status::STATUS_SOURCE;
 
 use crate::scope::Scope;

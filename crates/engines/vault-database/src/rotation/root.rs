@@ -109,6 +109,10 @@ pub(crate) const ROOT_SETTINGS: Table<RootRotation> = Table::new(&[
 ]);
 
 impl RootRotation {
+    pub(crate) fn has_rotated(&self) -> bool {
+        self.progress.rotated_ms.is_some()
+    }
+
     /// When the password in use was generated. `None`: a user may know it.
     fn generated_ms(&self) -> Option<u64> {
         self.progress

@@ -157,9 +157,18 @@ async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError
 
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (names::from_path(&name)?, Fields::read(&body)?);
+    let previous_alternate = alternate_username(&call, name).await;
     role_write::write(&call, name, &fields).boxed().await?;
     let mut warnings = fields.warnings(&role_write::fields());
     warnings.extend(refused_warning(&call, name).await);
+    if let Some(previous) = previous_alternate.filter(|username| !username.is_empty())
+        && let Some(current) = alternate_username(&call, name).await
+        && current != previous
+    {
+        warnings.push(format!(
+            "{previous:?} is no longer rotated, and keeps its password; change that at the database, or drop the user"
+        ));
+    }
     Ok(envelope::no_content(&call.caller, &warnings))
 }
 
@@ -167,6 +176,11 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
 async fn refused_warning(call: &Call, name: &str) -> Option<String> {
     let role = role::find(Scope::from(call), name).await.ok()?.role?;
     role.is_unverifiable.then(|| REFUSED_WARNING.to_owned())
+}
+
+async fn alternate_username(call: &Call, name: &str) -> Option<String> {
+    let role = role::find(Scope::from(call), name).await.ok()?.role?;
+    Some(role.settings.alternate_username.clone())
 }
 
 async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {

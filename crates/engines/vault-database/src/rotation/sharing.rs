@@ -22,7 +22,7 @@ pub(super) struct Account<'a> {
     pub connection: &'a Connection,
     pub target: &'a dyn Target,
     pub username: &'a str,
-    /// Its current password, if Conclave has it.
+    /// A connection's current password. `None` for the account of a static role.
     pub password: Option<&'a str>,
 }
 
@@ -33,7 +33,7 @@ struct Namesake {
     static_role: Option<String>,
 }
 
-/// Fails if another connection logs in as the account, or if it is an administrator that a static role manages.
+/// Fails if another connection logs in as the account, or another static role manages it.
 pub(super) async fn check_unshared(scope: Scope<'_>, account: Account<'_>) -> Result<(), VaultError> {
     // The caller has no access to the other mounts, and must not appear in their audit entries.
     let node = Worker::node(scope);
@@ -53,7 +53,7 @@ pub(super) async fn check_unshared(scope: Scope<'_>, account: Account<'_>) -> Re
     Ok(())
 }
 
-/// Fails if a connection logs in as an account that a static role is about to take over.
+/// Fails if anything else uses an account that a static role is about to take over.
 pub(super) fn check_static_account<'a>(
     scope: Scope<'a>,
     connection: &'a Connection,
@@ -76,7 +76,7 @@ pub(super) fn shares_server(first: &Connection, second: &Connection) -> bool {
     first.name == second.name || shares_host(&first.settings, &second.settings)
 }
 
-pub(super) fn shares_host(first: &ConnectionSettings, second: &ConnectionSettings) -> bool {
+pub(crate) fn shares_host(first: &ConnectionSettings, second: &ConnectionSettings) -> bool {
     first.hosts.iter().any(|host| second.hosts.contains(host))
 }
 
@@ -100,11 +100,12 @@ async fn namesakes(scope: Scope<'_>, account: Account<'_>) -> Result<Vec<Namesak
                 add(other, None);
             }
         }
-        if account.username == own.username {
-            for owner in role::owners(scope, account.username).await?.0 {
-                if let Some(connection) = Connection::find(scope, &owner.db_name).await? {
-                    add(connection, Some(owner.role));
-                }
+        for owner in role::owners(scope, account.username).await?.0 {
+            // A connection has one role for each account, so that one is the role that is being checked.
+            if let Some(connection) = Connection::find(scope, &owner.db_name).await?
+                && (account.username == own.username || connection.settings.id != own.id)
+            {
+                add(connection, Some(owner.role));
             }
         }
     }
@@ -143,13 +144,18 @@ impl Namesake {
     async fn has_account(&self, scope: Scope<'_>, account: Account<'_>) -> Result<Option<bool>, VaultError> {
         let has_same_host = shares_host(&self.connection.settings, &account.connection.settings);
         let is_same_namespace = self.mount.namespace.home == scope.mount.namespace.home;
-        if has_same_host && is_same_namespace {
-            return Ok(Some(true));
-        }
         let scope = Scope {
             mount: &self.mount,
             ..scope
         };
+        if self.static_role.is_some() && account.password.is_none() {
+            // Applications on many servers have one user name, also behind one pooler. An outage of one must not stop the others.
+            let is_same_run = self.is_same_run(scope, account).await;
+            return Ok(Some(is_same_run.unwrap_or(has_same_host && is_same_namespace)));
+        }
+        if has_same_host && is_same_namespace {
+            return Ok(Some(true));
+        }
         let secrets = self.connection.secrets(scope, OPERATION).await?;
         let mut server = None;
         if let Ok(target) = self.connection.open(scope, OPERATION).await {
@@ -174,5 +180,13 @@ impl Namesake {
             .is_some_and(|password| secrets.contains(password));
         let is_nearby_role = self.static_role.is_some() && (has_same_host || is_same_namespace);
         Ok((!has_password && !is_nearby_role).then_some(false))
+    }
+
+    /// Whether both connections reach one run of one server. `None` if either does not report its run.
+    async fn is_same_run(&self, scope: Scope<'_>, account: Account<'_>) -> Option<bool> {
+        let target = self.connection.open(scope, OPERATION).await.ok()?;
+        let other_run = timeout(SERVER_TIMEOUT, target.server()).await.ok()?.ok()?.run?;
+        let own_run = account.target.server().await.ok()?.run?;
+        Some(own_run == other_run)
     }
 }
