@@ -272,14 +272,14 @@ async fn rotate(
             confirmation.require(&format!("{question} since its last rotation?"))?;
             (
                 json!({"verification_ttl": 0}),
-                "Tokens since its previous rotation end as verifiers fetch the public keys again. --revoke-all ends older ones too.",
+                "Tokens since its previous rotation become invalid as verifiers fetch the public keys again. --revoke-all revokes older ones too.",
             )
         }
         Revocation::All => {
             confirmation.require(&format!("{question}?"))?;
             (
                 json!({"verification_ttl": 0, WITHDRAW_RETIRED: true}),
-                "Its earlier tokens end as verifiers fetch the public keys again. Repeat this if you restore an older backup.",
+                "Its earlier tokens become invalid as verifiers fetch the public keys again. Repeat this if you restore an older backup.",
             )
         }
     };

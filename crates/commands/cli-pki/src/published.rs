@@ -13,7 +13,7 @@ use conclave_client::ClientError;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{collections::HashSet, io::Write, path::PathBuf};
+use std::{collections::HashSet, fs, io::Write, path::PathBuf};
 
 #[derive(Subcommand, Debug)]
 pub enum IssuerAction {
@@ -209,7 +209,29 @@ impl Chain {
                 mount.command("issuer list")
             )));
         }
+        if issuers.iter().any(|issuer| issuer["crl_withheld"] == true) {
+            self.protect_trust_store(mount, &certificates.concat())?;
+        }
         Ok(certificates)
+    }
+
+    /// A restore can bring back a revoked root and lose its successor, so a file from before it must not change.
+    fn protect_trust_store(&self, mount: &Mount<'_>, text: &str) -> Result<(), CliError> {
+        let doubt = format!(
+            "{mount} may have lost revocations, so these CAs may be revoked; see `{}`",
+            mount.command("revocation status")
+        );
+        if let Some(path) = &self.download.output
+            && path.is_file()
+            && fs::read(path).is_ok_and(|present| !present.is_empty() && present != text.as_bytes())
+        {
+            return Err(CliError::Other(format!(
+                "{} is unchanged: {doubt}",
+                path.display()
+            )));
+        }
+        mount.session.warn(&doubt);
+        Ok(())
     }
 
     async fn read(&self, mount: &Mount<'_>, name: &str) -> Result<Vec<String>, CliError> {

@@ -260,7 +260,7 @@ impl Revoke<'_> {
         result["mounts"] = json!(mounts);
         let state = match time {
             None => "was not revoked".to_owned(),
-            Some(_) if !targets[0].has_key => format!(
+            Some(_) if !targets[0].has_key && !certificate.is_self_signed() => format!(
                 "is recorded in {}, which lacks its CA's key, so revoke it at that CA too",
                 mounts[0]
             ),

@@ -248,7 +248,8 @@ impl<'a> SavedList<'a> {
             .as_ref()
             .map_or_else(|| "KRL".to_owned(), |crl| format!("CRL of {}", crl.issuer));
         let reason = self.rejection.as_deref().unwrap_or(
-            "if its issuer is newer than the backup, its key is lost; revoke that issuer at its parent",
+            "if its issuer is newer than the backup, its key is lost; revoke that issuer at its parent, and \
+             revoke any root again that you had revoked since the backup",
         );
         format!("{}: no mount accepted the {list}: {reason}", self.path.display())
     }

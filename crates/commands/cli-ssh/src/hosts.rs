@@ -112,9 +112,10 @@ async fn fetch(mount: &MountArgs, route: &str, format: Format) -> Result<Vec<u8>
             Err(
                 CliError::Client(ClientError::NotFound(reason))
                 | CliError::Rejected(_, ClientError::NotFound(reason)),
-            ) => Err(
-                ClientError::NotFound(format!("there is no ssh mount with a CA at {mount}: {reason}")).into(),
-            ),
+            ) => Err(ClientError::NotFound(format!(
+                "there is no ssh mount with a CA at {mount}, or all its issuers are revoked: {reason}"
+            ))
+            .into()),
             Err(error) => Err(error),
         };
     mount.select(Engine::Ssh).run_without_token(format, read).await

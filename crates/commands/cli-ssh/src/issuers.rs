@@ -250,5 +250,10 @@ async fn destroy(
             issuer.public_key.trim()
 ));
     }
+    // `ssh` reads no KRL by default, and `@revoked` overrides any `@cert-authority` line.
+    mount.session.warn(&format!(
+        "if it certified hosts, sign them again, and give users the new KRL as RevokedHostKeys, or this line for known_hosts: @revoked * {}",
+        issuer.public_key.trim()
+    ));
     format.print(&issuer, || format!("The issuer {reference} is destroyed."))
 }

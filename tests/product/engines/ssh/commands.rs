@@ -311,7 +311,14 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     assert!(root.get("sys/mounts").await.json()["data"]["third/"].is_null());
     station.succeed("issuer import c der --krl old --mount third");
 
-    station.succeed("issuer destroy c --yes --mount third");
+    let output = station.run(station.cluster.command(), "issuer destroy c --yes --mount third");
+    assert_succeeded("issuer destroy", &output);
+    let key: Vec<&str> = keys[1].split_whitespace().take(2).collect();
+    let line = format!("@revoked * {}", key.join(" "));
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains(&line),
+        "{output:?}"
+    );
     let printed = station.succeed("krl third.krl --mount third");
     assert!(
         printed.contains("Revoked certificates: 4. Revoked keys: 1."),

@@ -6,6 +6,8 @@ use super::{list_response, not_found};
 use crate::{
     authority::{Authority, DEFAULT_REFERENCE, Issuer},
     fields::issuer_in_path,
+    revocation::withheld_issuer_ids,
+    scope::Scope,
 };
 use axum::handler::Handler;
 use conclave_api::{ApiResponse, AppState};
@@ -85,13 +87,14 @@ fn chain_pem(issuer: &Issuer) -> String {
 
 async fn list(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let authority = Authority::local(&call.app, &call.address.mounted).await?;
+    let withheld = withheld_issuer_ids(Scope::of(&call), &authority).await?;
     let chains = ChainCheck::new(&call.app).await?;
     let (store, mut key_info) = (call.address.mounted.store(), BTreeMap::new());
     for issuer in authority.issuers() {
         // Only the second check finds that the mount with a root's key has revoked the root of which this is a copy.
         let is_chain_revoked = chains.issuer(&store, &issuer.id)?.is_some()
             || chains.certificate(issuer.certificate.as_der())?.is_some();
-        let info = json!({
+        let mut info = json!({
             "issuer_name": issuer.name,
             "is_default": issuer.is_default(),
             "key_id": issuer.key_id.as_deref().unwrap_or_default(),
@@ -101,6 +104,9 @@ async fn list(call: PublicCall) -> Result<ApiResponse, VaultError> {
             "revoked": issuer.revoked_ms.is_some(),
             "chain_revoked": is_chain_revoked,
         });
+        if withheld.contains(&issuer.id) {
+            info["crl_withheld"] = json!(true);
+        }
         key_info.insert(issuer.id.clone(), info);
     }
     list_response(&call, key_info)

@@ -209,7 +209,13 @@ fn read_crl(authority: &Authority, text: &str) -> Result<(Issuer, Crl, Vec<Revoc
     let issuer = authority
         .issuers()
         .find(|issuer| crl.is_signed_by(&issuer.certificate));
-    let issuer = issuer.ok_or_else(|| reject("no issuer in this mount signed the CRL"))?;
+    let issuer = issuer.ok_or_else(|| {
+        KeyError::Invalid(format!(
+            "no issuer in this mount signed the CRL of {}; if a restore has lost that CA and brought back a root that you \
+             had revoked, revoke that root again",
+            crl.issuer
+        ))
+    })?;
     if crl.is_indirect {
         return Err(reject(
             "an indirect CRL cannot be imported, because it can have the serial numbers of other CAs",

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     authority::{Authority, Issuer, Usage},
     expiry,
+    scope::Scope,
 };
 use conclave_api::AppState;
 use conclave_certificates::{ListSpec, MountDescription, Snapshot};
@@ -97,6 +98,22 @@ pub(super) fn withholding_reason(
             spec.issuer
         )
     }))
+}
+
+/// The IDs of the issuers whose CRLs are withheld.
+pub(crate) async fn withheld_issuer_ids(
+    scope: Scope<'_>,
+    authority: &Authority,
+) -> Result<HashSet<String>, VaultError> {
+    let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
+    let snapshot = scope.certificates().snapshot().await?;
+    let mut ids = HashSet::new();
+    for issuer in authority.issuers() {
+        if withholding_reason(&snapshot, &issuer, &config)?.is_some() {
+            ids.insert(issuer.id.clone());
+        }
+    }
+    Ok(ids)
 }
 
 /// Describes a mount for monitoring.

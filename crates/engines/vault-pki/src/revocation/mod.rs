@@ -32,7 +32,7 @@ mod unstored;
 
 pub(crate) use crls::RENEWAL_JOB;
 pub(crate) use history::import_warnings;
-pub(crate) use lists::describe;
+pub(crate) use lists::{describe, withheld_issuer_ids};
 pub(crate) use unstored::{allow_unstored_certificates, record_unstored};
 
 use crate::errors::key_error;

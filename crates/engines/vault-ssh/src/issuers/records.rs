@@ -166,8 +166,9 @@ impl Issuers {
     pub(crate) fn require_usable(&self, reference: &str) -> Result<&Issuer, VaultError> {
         let issuer = self.require(reference)?;
         if self.is_revoked(issuer) {
-            let reason =
-                format!("the issuer {reference:?} is revoked; select another with `conclave ssh issuer use`");
+            let reason = format!(
+                "the issuer {reference:?} is revoked; select another with `conclave ssh issuer use`, after `conclave ssh issuer create` if there is none"
+            );
             return Err(OperationError::Invalid(reason).into());
         }
         Ok(issuer)

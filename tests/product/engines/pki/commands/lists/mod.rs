@@ -21,6 +21,42 @@ impl Fixture {
 }
 
 #[tokio::test]
+async fn a_restore_does_not_return_a_revoked_root_to_a_trust_store() {
+    let mut fixture = Fixture::with_ca().await;
+    let fetch = "pki chain --mount pki-root --root --all-issuers --output";
+    fixture.run(&format!("{fetch} old.pem"));
+    fixture.run("backup --output saved");
+    let body = json!({"common_name": "Successor", "key_type": "ec", "issuer_name": "next"});
+    fixture
+        .root
+        .post("pki-root/root/generate/internal", body)
+        .await
+        .expect(200);
+    fixture.run("pki revoke old.pem --mount pki-root --yes");
+    fixture.run(&format!("{fetch} trusted.pem"));
+    fixture.run("pki crl --mount pki-root --issuer next --output next.crl");
+    let trusted = fixture.read_file("trusted.pem");
+
+    fixture.cluster.kill(0).await;
+    fs::remove_dir_all(&fixture.cluster.node(0).data_dir).expect("the disk is wiped");
+    fixture.run(&format!(
+        "restore saved --config {}",
+        fixture.cluster.node(0).config.display()
+    ));
+    fixture.cluster.restart(0).await;
+    fixture.fail(&format!("{fetch} trusted.pem"), 1, "is unchanged");
+    assert_eq!(fixture.read_file("trusted.pem"), trusted);
+    assert_contains(&fixture.run(&format!("{fetch} old.pem")), "may be revoked");
+    fixture.fail(
+        "pki revocation import next.crl --mount pki-root",
+        5,
+        "revoke that root again",
+    );
+    fixture.run("pki revoke old.pem --mount pki-root --yes");
+    fixture.fail(&format!("{fetch} trusted.pem"), 5, "the CA is revoked");
+}
+
+#[tokio::test]
 async fn one_command_settles_every_issuer_of_every_mount() {
     let mut fixture = Fixture::with_ca().await;
     let old = fixture.issue(None, "old.example.com --output old");
