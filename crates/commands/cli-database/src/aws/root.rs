@@ -166,12 +166,7 @@ impl RotateRoot {
                     "{mount} now uses the access key {}. The previous key is deleted.",
                     view::cell(&data["access_key"])
                 )
-            })?;
-            view::advise(
-                format,
-                "Take a backup now, because the earlier ones have only the deleted key.",
-            );
-            Ok::<_, CliError>(())
+            })
         };
         self.mount.selection().run(format, rotate).await
     }
