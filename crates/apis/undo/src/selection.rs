@@ -1,19 +1,23 @@
 //! Checks that the selection of a return to a time means what the caller expects. Otherwise an empty plan would look like success.
 
-use crate::{obstacle, timeline::configuration_events};
+use crate::{
+    obstacle,
+    timeline::{configuration_entries, configuration_events},
+};
 use conclave_proto::{
     history::{ConfigurationFilter, SecretFilter},
     messages::ErrorCode,
     printed_name,
     store::{Location, SecretPage},
     tasks::undo::{UndoReport, UndoRequest},
-    views::MountList,
+    views::{MountDescription, MountList},
 };
 use conclave_tasks::{Api, GROUPS_PATH, TaskError, permissions::unless_denied};
 use conclave_types::time::format_time_ms;
 use jiff::Timestamp;
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
 const MATCHES_NOTHING: &str = "it does not exist, and has not changed since that time; check the name";
 
@@ -32,6 +36,7 @@ pub(super) fn require_past(to_ms: u64) -> Result<(), TaskError> {
 pub(super) async fn check_existence(
     api: &Api,
     request: &UndoRequest,
+    to_ms: u64,
     report: &mut UndoReport,
 ) -> Result<(), TaskError> {
     if let Some(filter) = &request.secrets
@@ -39,7 +44,13 @@ pub(super) async fn check_existence(
     {
         let (location, name) = (&filter.location, filter.name.as_ref().unwrap_or(&filter.prefix));
         let subject = printed_name::format(&location.to_string(), location.is_default(), name);
-        let reason = format!("{MATCHES_NOTHING}, which must not repeat the mount's path, {location}");
+        let reason = if name.starts_with(&location.to_string()) {
+            format!("{MATCHES_NOTHING}, which must not repeat the mount's path, {location}")
+        } else if filter.name.is_some() && name.ends_with('/') {
+            "no secret has this name; select a directory with --prefix".to_owned()
+        } else {
+            MATCHES_NOTHING.to_owned()
+        };
         report.obstacles.push(obstacle(&subject, reason));
     }
     let Some(filter) = &request.configuration else {
@@ -50,7 +61,7 @@ pub(super) async fn check_existence(
     };
     let body = json!({ "namespace": namespace });
     let list: Option<MountList> = unless_denied(api.native_post("mounts/list", &body).await)?;
-    if let (Some(list), Some(path)) = (list, &filter.mount) {
+    if let (Some(list), Some(path)) = (&list, &filter.mount) {
         let path = path.trim_matches('/');
         let exists = |path: &str| {
             let mut mounts = list.mounts.iter();
@@ -69,21 +80,86 @@ pub(super) async fn check_existence(
     let (Some(kind), Some(name)) = (filter.kind.as_deref(), &filter.name) else {
         return Ok(());
     };
-    // The paths of the other kinds depend on their mount's type.
-    let directory = match kind {
-        "policy" => "sys/policies/acl/",
-        "password policy" => "sys/policies/password/",
-        "group" => GROUPS_PATH,
-        "person" => "identity/entity/name/",
+    let directories = match (kind, &list) {
+        ("policy", _) => vec!["sys/policies/acl/".to_owned()],
+        ("password policy", _) => vec!["sys/policies/password/".to_owned()],
+        ("group", _) => vec![GROUPS_PATH.to_owned()],
+        ("person", _) => vec!["identity/entity/name/".to_owned()],
+        ("role" | "user", Some(list)) => directories_in_mounts(&list.mounts, filter, kind),
         _ => return Ok(()),
     };
-    let (api, path) = (api.in_namespace(namespace), format!("{directory}{name}"));
     report.needs_token = !api.facts().has_token;
-    if !report.needs_token && matches!(unless_denied(api.read(&path).await)?, Some(None)) {
-        let subject = format!("{kind} {name}");
-        report.obstacles.push(obstacle(&subject, MATCHES_NOTHING));
+    if report.needs_token {
+        return Ok(());
     }
+    let subject = format!("{kind} {name}");
+    if kind == "user" {
+        let person = named_filter(namespace, "person", name);
+        if !configuration_events(api, person, to_ms).await?.is_empty() {
+            let reason = "only the person with this name changed; select them with --kind person";
+            report.obstacles.push(obstacle(&subject, reason));
+            return Ok(());
+        }
+    }
+    let api = api.in_namespace(namespace);
+    for directory in &directories {
+        let path = format!("{directory}{name}");
+        if !matches!(unless_denied(api.read(&path).await)?, Some(None)) {
+            return Ok(());
+        }
+    }
+    let reason = match kind {
+        // History also knows people by their printed names, which have no path.
+        "person" => "no person with this name has changed since that time; check the name",
+        _ => MATCHES_NOTHING,
+    };
+    report.obstacles.push(obstacle(&subject, reason));
     Ok(())
+}
+
+/// Where the selected mounts have their roles or users.
+fn directories_in_mounts(
+    mounts: &[MountDescription],
+    filter: &ConfigurationFilter,
+    kind: &str,
+) -> Vec<String> {
+    let selected_path = filter.mount.as_deref().map(|path| path.trim_matches('/'));
+    let mut paths = Vec::new();
+    for mount in mounts {
+        if Some(&mount.namespace) == filter.namespace.as_ref()
+            && selected_path.is_none_or(|path| path == mount.path.trim_matches('/'))
+        {
+            let directories = directories_of(kind, &mount.path, &mount.kind);
+            paths.extend(
+                directories
+                    .iter()
+                    .map(|directory| format!("{}{directory}", mount.path)),
+            );
+        }
+    }
+    paths
+}
+
+/// The directories of a mount's roles or users.
+fn directories_of(kind: &str, mount_path: &str, mount_type: &str) -> &'static [&'static str] {
+    match (kind, mount_path.starts_with("auth/"), mount_type) {
+        ("user", true, "userpass") => &["users/"],
+        ("role", true, "approle" | "aws" | "jwt" | "kubernetes" | "oidc") => &["role/"],
+        ("role", true, "cert") => &["certs/"],
+        ("role", true, "token") | ("role", false, "aws" | "pki" | "ssh") => &["roles/"],
+        ("role", false, "database") => &["roles/", "static-roles/"],
+        ("role", false, "identity") => &["oidc/role/"],
+        _ => &[],
+    }
+}
+
+fn named_filter(namespace: &str, kind: &str, name: &str) -> ConfigurationFilter {
+    ConfigurationFilter {
+        namespace: Some(namespace.to_owned()),
+        kind: Some(kind.to_owned()),
+        name: Some(name.to_owned()),
+        ..ConfigurationFilter::default()
+    }
 }
 
 /// It is true if the caller cannot tell, and for a whole mount.
@@ -125,17 +201,13 @@ pub(super) async fn check_mount(
     if location.is_default() {
         return Ok(());
     }
-    let filter = ConfigurationFilter {
-        namespace: Some(location.namespace.clone().unwrap_or_default()),
-        kind: Some("mount".to_owned()),
-        name: Some(location.mount.as_deref().unwrap_or("secret").to_owned()),
-        ..ConfigurationFilter::default()
-    };
+    let namespace = location.namespace.as_deref().unwrap_or_default();
+    let filter = named_filter(namespace, "mount", location.mount.as_deref().unwrap_or("secret"));
     let events = configuration_events(api, filter, to_ms).await?;
     let earlier = events.first().and_then(|event| event.difference.before.as_ref());
     let present = events.last().and_then(|event| event.difference.after.as_ref());
-    if let Some(accessor) = earlier.and_then(|fields| fields.get("accessor")?.as_str())
-        && present.and_then(|fields| fields.get("accessor")?.as_str()) != Some(accessor)
+    if let Some(accessor) = text_field(earlier, "accessor")
+        && text_field(present, "accessor") != Some(accessor)
     {
         let reason = format!(
             "another mount had this path at that time. If it was deleted, `conclave mount restore {accessor} --to PATH` \
@@ -146,4 +218,105 @@ pub(super) async fn check_mount(
             .push(obstacle(&format!("mount {location}"), reason));
     }
     Ok(())
+}
+
+/// For a kind that mounts store, without a selected mount: lists an obstacle for each such mount that is gone since that time.
+pub(super) async fn check_deleted_mounts(
+    api: &Api,
+    request: &UndoRequest,
+    to_ms: u64,
+    report: &mut UndoReport,
+) -> Result<(), TaskError> {
+    let Some(filter) = request
+        .configuration
+        .as_ref()
+        .filter(|filter| filter.mount.is_none())
+    else {
+        return Ok(());
+    };
+    let Some(kind @ ("role" | "user" | "mapping" | "settings")) = filter.kind.as_deref() else {
+        return Ok(());
+    };
+    let mounts = ConfigurationFilter {
+        namespace: filter.namespace.clone(),
+        kind: Some("mount".to_owned()),
+        ..ConfigurationFilter::default()
+    };
+    let events = configuration_events(api, mounts, to_ms).await?;
+    let (mut earlier, mut present) = (BTreeMap::new(), BTreeMap::new());
+    for event in &events {
+        earlier.entry(&event.object).or_insert(event);
+        present.insert(
+            &event.object,
+            text_field(event.difference.after.as_ref(), "accessor"),
+        );
+    }
+    for event in earlier.into_values() {
+        let before = event.difference.before.as_ref();
+        let mount_type = text_field(before, "type").unwrap_or_default();
+        let may_have_kind = match kind {
+            "settings" => true,
+            "mapping" => event.name.starts_with("auth/"),
+            _ => !directories_of(kind, &event.name, mount_type).is_empty(),
+        };
+        if let Some(accessor) = text_field(before, "accessor")
+            && may_have_kind
+            && !present.values().any(|other| *other == Some(accessor))
+        {
+            let reason = format!(
+                "it is gone since that time, with all that it had. `conclave mount restore {accessor} --to PATH` brings a \
+                 deleted mount back; --mount selects another one"
+            );
+            report
+                .obstacles
+                .push(obstacle(&format!("mount {}", event.name), reason));
+        }
+    }
+    Ok(())
+}
+
+/// Lists an obstacle if the selected namespace or an ancestor was deleted since that time. A filter selects only the present one.
+pub(super) async fn check_namespace(
+    api: &Api,
+    request: &UndoRequest,
+    to_ms: u64,
+    report: &mut UndoReport,
+) -> Result<(), TaskError> {
+    let namespace = match (&request.secrets, &request.configuration) {
+        (Some(filter), _) => filter.location.namespace.as_deref(),
+        (None, Some(filter)) => filter.namespace.as_deref(),
+        (None, None) => None,
+    };
+    let Some(namespace) = Location::new(namespace, None).namespace else {
+        return Ok(());
+    };
+    let mut path = String::new();
+    for name in namespace.split('/') {
+        let filter = named_filter(path.trim_end_matches('/'), "namespace", name);
+        path = format!("{path}{name}/");
+        let entries = configuration_entries(api, filter, to_ms).await?;
+        let has_existed = entries
+            .first()
+            .is_some_and(|entry| entry.event.difference.before.is_some());
+        let last_creation_or_deletion = entries
+            .iter()
+            .rfind(|entry| entry.event.difference.before.is_none() || entry.event.difference.after.is_none());
+        // These events have no ID, so only the title tells a restored namespace from a new one.
+        if has_existed
+            && last_creation_or_deletion
+                .is_some_and(|entry| entry.change.title.as_deref() != Some("namespace restore"))
+        {
+            let reason = "it was deleted since that time, and a new one at its path has none of its data. `conclave namespace \
+                          deleted` shows the ID for `conclave namespace restore`, which needs the path to be free";
+            report
+                .obstacles
+                .push(obstacle(&format!("namespace {path}"), reason));
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn text_field<'a>(fields: Option<&'a Map<String, Value>>, name: &str) -> Option<&'a str> {
+    fields?.get(name)?.as_str()
 }

@@ -46,6 +46,7 @@ pub(super) struct Entry<E> {
 
 pub(super) struct ChangeName {
     pub(super) id: String,
+    pub(super) title: Option<String>,
     /// Its title and author in parentheses, if it has any.
     details: String,
     /// If it has the title of an undo: the ID of the reversed change, or `to TIME`. Any caller can choose that title.
@@ -92,7 +93,7 @@ impl Timelines {
             let change = change.unwrap_or_default();
             return Err(TaskError::not_found(format!(
                 "no change {change} was found among the selected objects that you may see; if it changed others, ask \
-                 someone who may read them, or who has `audit`"
+                 someone who may read them, or who has `audit`. `conclave history retention` shows how long changes are kept"
             )));
         };
         let has_name = request.secrets.iter().any(|filter| filter.name.is_some())
@@ -110,10 +111,12 @@ impl Timelines {
         }
         selected.report_omissions(since_ms, change, report)?;
         if let Some(to_ms) = request.to_ms {
+            selection::check_namespace(api, request, to_ms, report).await?;
             selection::check_mount(api, request, to_ms, report).await?;
+            selection::check_deleted_mounts(api, request, to_ms, report).await?;
             if starts == [None, None] && report.obstacles.is_empty() {
                 selection::require_past(to_ms)?;
-                selection::check_existence(api, request, report).await?;
+                selection::check_existence(api, request, to_ms, report).await?;
             }
         }
 
@@ -251,13 +254,22 @@ pub(super) async fn configuration_events(
     filter: ConfigurationFilter,
     since_ms: u64,
 ) -> Result<Vec<ConfigurationEvent>, TaskError> {
+    let entries = configuration_entries(api, filter, since_ms).await?;
+    Ok(entries.into_iter().map(|entry| entry.event).collect())
+}
+
+/// Like [`configuration_events`], with their changes.
+pub(super) async fn configuration_entries(
+    api: &Api,
+    filter: ConfigurationFilter,
+    since_ms: u64,
+) -> Result<Vec<Entry<ConfigurationEvent>>, TaskError> {
     let query = HistoryQuery {
         since_ms: Some(since_ms),
         configuration: Some(filter),
         ..HistoryQuery::default()
     };
-    let entries = Events::read(api, query, None).await?.objects;
-    Ok(entries.into_iter().map(|entry| entry.event).collect())
+    Ok(Events::read(api, query, None).await?.objects)
 }
 
 impl Events {
@@ -281,9 +293,10 @@ impl Events {
                     .as_deref()
                     .and_then(|title| title.strip_prefix("undo "));
                 let undone = undone.map(str::to_owned);
-                let details = Vec::from_iter(change.title.into_iter().chain(author)).join(" ");
+                let details = Vec::from_iter(change.title.clone().into_iter().chain(author)).join(" ");
                 let name = Arc::new(ChangeName {
                     id: change.id,
+                    title: change.title,
                     undone,
                     details: if details.is_empty() {
                         details

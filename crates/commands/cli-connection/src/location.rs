@@ -47,6 +47,7 @@ impl LocationArgs {
     /// The resolver for names whose literal meaning is in `base`.
     pub fn resolver(&self, client: &Client, base: &Location) -> Resolver {
         Resolver::new(client.clone(), base.clone(), self.literal)
+            .with_explicit_namespace(self.namespace.is_some())
     }
 
     /// The namespace that the option names.

@@ -112,11 +112,14 @@ impl Retention {
         if request != HistoryRetention::default() {
             retention = post(&client, route, &request, Repetition::Harmful).await?;
         }
+        let size = match retention.limit_bytes.unwrap_or_default() {
+            bytes if bytes < (1 << 20) => format!("{} KiB", bytes.div_ceil(1 << 10)),
+            bytes => format!("{} MiB", to_mib(bytes)),
+        };
         format.print(&retention, || {
             format!(
-                "History is kept for {} days, in at most {} MiB each for secrets and configuration.",
+                "History is kept for {} days, in at most {size} each for secrets and configuration.",
                 retention.keep_days.unwrap_or_default(),
-                to_mib(retention.limit_bytes.unwrap_or_default())
             )
         })
     }

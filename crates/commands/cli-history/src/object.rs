@@ -7,11 +7,15 @@ use crate::{
 use clap::Args;
 use conclave_cli_connection::{
     connection::Connection,
-    location::{Intent, LocationArgs, SecretTarget},
+    location::{Intent, LocationArgs, SecretTarget, printed, shell_word},
     vault::NamespaceArgs,
 };
-use conclave_cli_io::{CliError, output::Format};
+use conclave_cli_io::{
+    CliError,
+    output::{Format, one_line},
+};
 use conclave_proto::history::{ConfigurationFilter, HistoryQuery, SecretFilter};
+use std::collections::BTreeSet;
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
@@ -78,6 +82,19 @@ impl SecretHistory {
             prefix: String::new(),
         });
         let changes = Changes::read(&target.client, [query], self.extent.limit).await?;
-        changes.print(format, text::details)
+        changes.print(format, text::details)?;
+        if format == Format::Text {
+            let events = changes.changes.iter().flat_map(|change| &change.events);
+            let previous_names: BTreeSet<&str> = events
+                .filter_map(|event| event.secret.as_ref()?.previous_name.as_deref())
+                .filter(|name| *name != target.name)
+                .collect();
+            for name in previous_names {
+                let name = printed(&target.location, name);
+                let command = format!("conclave secret history {}", shell_word(&name));
+                format.print_stderr(&one_line(&format!("For the changes before the move: {command}")));
+            }
+        }
+        Ok(())
     }
 }

@@ -62,6 +62,9 @@ impl Changes {
                     break;
                 }
             }
+            for change in &mut changes {
+                drop_known_events(change, &result.changes);
+            }
             join(&mut result.changes, changes);
         }
         for change in &mut result.changes {
@@ -105,6 +108,21 @@ impl Changes {
         let gaps = gaps.map(|gap| gap.message.as_str());
         gaps.chain(self.is_restricted.then_some(restriction))
     }
+}
+
+/// Two queries can select the same event, because a person has an entity's name and a printed one.
+fn drop_known_events(change: &mut HistoryChange, known_changes: &[HistoryChange]) {
+    let Some(known) = known_changes.iter().find(|known| known.id == change.id) else {
+        return;
+    };
+    let count = change.events.len();
+    change.events.retain(|event| {
+        !known.events.iter().any(|other| {
+            (&other.request_id, &other.subject, &other.summary)
+                == (&event.request_id, &event.subject, &event.summary)
+        })
+    });
+    change.event_count -= count - change.events.len();
 }
 
 fn join(changes: &mut Vec<HistoryChange>, parts: Vec<HistoryChange>) {

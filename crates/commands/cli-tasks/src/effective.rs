@@ -138,6 +138,7 @@ pub fn changes_text(changes: Option<&AccessChanges>, is_dry_run: bool) -> String
     }
     lines.extend(changes.unknown.iter().map(|gap| format!("Unknown: {gap}")));
     if lines.is_empty() {
+        let lose = lose.trim_start_matches("would ");
         lines.push(format!("No member or application {gain} or {lose} access."));
     }
     escape_invisible(&lines.join("\n"))

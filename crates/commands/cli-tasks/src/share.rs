@@ -123,7 +123,8 @@ impl Share {
         let mut secret_scope = None;
         if let Some(text) = &self.secret {
             let base = Location::new(self.scope.namespace()?.as_deref(), self.mount.as_deref());
-            let resolver = Resolver::new(self.scope.connection.client()?, base, false);
+            let resolver = Resolver::new(self.scope.connection.client()?, base, false)
+                .with_explicit_namespace(self.scope.is_explicit());
             let (location, name) = resolver.locate(text, NameKind::Secret).await?;
             if name != text.as_str() {
                 secret_scope = Some(

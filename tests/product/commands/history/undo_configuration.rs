@@ -441,3 +441,25 @@ async fn no_step_exposes_anything_to_a_token_with_its_own_policies() {
     assert_eq!(of_last_events(&admin, "subject"), subjects);
     admin.expect("policy show d", 3, &[]);
 }
+
+#[tokio::test]
+async fn a_printed_name_selects_a_person_and_a_recreated_group_is_listed() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create userpass");
+    admin.add_user("mal", "");
+    let found = admin.json("api list identity/entity/id");
+    let id = found["data"]["keys"][0].as_str().expect("an entity");
+    admin.succeed(&format!("api write identity/entity/id/{id} policies=web"));
+    let undo = format!("undo --to {} --name mal --yes", start_of_last_change(&admin));
+    let history = admin.succeed("user history mal");
+    assert_eq!(history.matches("policy web added").count(), 1, "{history}");
+    admin.expect(&format!("{undo} --kind user"), 1, &["--kind person"]);
+    admin.expect(&format!("{undo} --kind person"), 0, &["Changed 1 object"]);
+
+    admin.succeed("group create ops");
+    let undo_creation = undo_last(&admin);
+    admin.succeed("group delete ops --yes");
+    admin.succeed("group create ops");
+    admin.expect(&undo_creation, 1, &["another group has its name now"]);
+}

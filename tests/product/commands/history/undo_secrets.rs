@@ -162,6 +162,11 @@ async fn a_moved_secret_returns_to_a_time_under_any_of_its_names() {
         admin.succeed(&format!("move {a} {b} --yes"));
         admin.succeed(&format!("move {b} {c} --yes"));
         put(&admin, &c, "worse");
+        admin.expect(
+            &format!("secret history {c}"),
+            0,
+            &[format!("conclave secret history {b}").as_str()],
+        );
         admin.succeed(&format!("undo --to {time} --prefix {selected}/{selected}/ --yes"));
         assert_eq!(admin.succeed(&format!("get {a}")), "good");
     }
@@ -172,6 +177,10 @@ async fn a_selection_that_cannot_match_is_no_success() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
     admin.succeed("auth create approle");
+    admin.succeed("auth create userpass");
+    admin.succeed("api write auth/approle/role/web token_ttl=60");
+    admin.succeed("namespace create replaced");
+    admin.succeed("namespace create restored");
     admin.succeed("mount create team");
     put(&admin, "team//db", "one");
     put(&admin, "app/db", "one");
@@ -179,6 +188,16 @@ async fn a_selection_that_cannot_match_is_no_success() {
     let time = start_of_last_change(&admin);
     admin.succeed("mount delete team --yes");
     admin.succeed("mount create team");
+    for command in [
+        "namespace delete replaced --yes",
+        "namespace create replaced",
+        "namespace delete restored --yes",
+        "namespace restore restored",
+        "api delete sys/auth/userpass --yes",
+        "auth create userpass",
+    ] {
+        admin.succeed(command);
+    }
     admin.expect("undo --to 2200-01-01 --prefix app/", 5, &["in the future"]);
     for (selection, code, text) in [
         ("--prefix app/", 0, "nothing to undo since"),
@@ -188,6 +207,15 @@ async fn a_selection_that_cannot_match_is_no_success() {
         ("--kind policy --name typo", 1, "check the name"),
         ("--kind role --mount approle", 3, "auth/approle/"),
         ("--kind group --namespace typo", 3, "no such namespace"),
+        ("--kind role --name web", 0, "nothing to undo since"),
+        ("--kind role --name typo", 1, "check the name"),
+        ("--kind user", 1, "conclave mount restore auth_userpass_"),
+        (
+            "--kind policy --namespace replaced",
+            1,
+            "conclave namespace restore",
+        ),
+        ("--kind policy --namespace restored", 0, "nothing to undo since"),
         ("--mount team", 1, "conclave mount restore kv_"),
     ] {
         admin.expect(&format!("undo --to {time} {selection} --yes"), code, &[text]);

@@ -299,3 +299,40 @@ fn check_certificates(admin: &Cli<'_>) {
         &["chain --issuer NAME", "crl --issuer NAME"],
     );
 }
+
+#[tokio::test]
+async fn a_printed_name_does_not_silently_leave_the_selected_namespace() {
+    let cluster = TestCluster::builder().nodes(1).production().start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("namespace create eu");
+    for namespace in ["root", "eu"] {
+        admin.succeed(&format!("mount create app --namespace {namespace}"));
+        admin.succeed_with(&format!("put db --mount app --namespace {namespace}"), namespace);
+        admin.succeed(&format!("transit setup --namespace {namespace}"));
+    }
+    admin.succeed("mount create shared");
+    admin.succeed_with("put shared//db", "shared");
+    let identity = cluster.administrator();
+    admin.succeed(&format!(
+        "context set eu --namespace eu --addresses {} --ca {} --client-cert {} --client-key {}",
+        cluster.api(0),
+        cluster.layout().ca_certificate().display(),
+        identity.certificate.display(),
+        identity.key.display()
+    ));
+    for option in ["--namespace eu", "--context eu"] {
+        for command in [
+            "get app//db",
+            "secret destroy app//db --yes",
+            "share --secret app//db",
+            "undo --to 1s --prefix app// --yes",
+            "transit rotate transit//orders",
+        ] {
+            admin.expect(&format!("{command} {option}"), 2, &["outside the namespace eu"]);
+        }
+        assert_eq!(admin.succeed(&format!("get eu/app//db {option}")), "eu");
+    }
+    admin.expect("get shared//db --namespace eu", 2, &["--namespace root"]);
+    assert_eq!(admin.succeed("get shared//db --context eu"), "shared");
+    assert_eq!(admin.succeed("get app//db --context eu --namespace root"), "root");
+}

@@ -245,6 +245,10 @@ impl<'a> EventFilter<'a> {
             let has_name = |name: &str| {
                 name.trim_end_matches('/')
                     .eq_ignore_ascii_case(object.name.trim_end_matches('/'))
+                    || object
+                        .shown_name
+                        .as_ref()
+                        .is_some_and(|shown_name| shown_name.eq_ignore_ascii_case(name))
             };
             is_path(
                 &filter.namespace,

@@ -218,6 +218,11 @@ pub(super) async fn plan(
     });
     for (finding, timeline) in objects {
         let subject = &timeline.latest().subject;
+        if let Some(namesake) = recreated_group(timelines, timeline) {
+            let change = &namesake.first().change.id;
+            let reason = format!("it was deleted, and another group has its name now; see change {change}");
+            report.obstacles.push(obstacle(subject, reason));
+        }
         report.obstacles.extend(
             finding
                 .obstacles
@@ -247,6 +252,22 @@ pub(super) async fn plan(
     }
     steps.sort_by(|one, other| one.subject.cmp(&other.subject));
     Ok(steps)
+}
+
+/// If the undo reverses the creation of a group that is deleted already: the group that has its name now, and would stay.
+fn recreated_group<'a>(
+    timelines: &'a Timelines,
+    timeline: &Timeline<ConfigurationEvent>,
+) -> Option<&'a Timeline<ConfigurationEvent>> {
+    let (first, latest) = (&timeline.first().event, &timeline.latest().event);
+    if latest.kind != "group" || first.difference.before.is_some() || latest.difference.after.is_some() {
+        return None;
+    }
+    timelines.other_objects.iter().find(|other| {
+        let event = &other.latest().event;
+        (&event.kind, &event.namespace, &event.name) == (&latest.kind, &latest.namespace, &latest.name)
+            && event.difference.after.is_some()
+    })
 }
 
 /// Whether this is the entity that a user got on joining a group before their first login, which would have created it too.

@@ -40,6 +40,8 @@ pub(super) struct ParsedName<'a> {
     pub(super) scope: NamespaceArgs,
     /// The mount and the own name. `None`: only a node knows where the mount's path ends.
     pub(super) parts: Option<(&'a str, &'a str)>,
+    /// The context's namespace, if the name leads out of it.
+    bypassed_namespace: Option<String>,
     selection: MountSelection<'a>,
     kind: NameKind,
     text: &'a str,
@@ -70,6 +72,7 @@ impl<'a> ParsedName<'a> {
         let mut parsed = Self {
             scope: selection.scope.clone(),
             parts: None,
+            bypassed_namespace: None,
             selection,
             kind,
             text,
@@ -87,7 +90,10 @@ impl<'a> ParsedName<'a> {
                     None if selection.scope.is_explicit() || selection.path.is_some() => {
                         return Err(parsed.invalid(&format!("it is outside the namespace {namespace}")));
                     }
-                    None => parsed.scope = NamespaceArgs::root(selection.scope.connection.clone()),
+                    None => {
+                        parsed.scope = NamespaceArgs::root(selection.scope.connection.clone());
+                        parsed.bypassed_namespace = Some(namespace);
+                    }
                 }
             }
             parsed.parts = Some((path, parsed.own_name(path, rest)?));
@@ -104,6 +110,16 @@ impl<'a> ParsedName<'a> {
     /// Returns the mount's path and the object's own name.
     pub(super) async fn resolve(&self, session: &VaultSession) -> Result<(String, &'a str), CliError> {
         if let Some((path, name)) = self.parts {
+            if let Some(namespace) = &self.bypassed_namespace
+                && find_mount(session, &format!("{namespace}/{path}"))
+                    .await?
+                    .is_some()
+            {
+                return Err(self.invalid(&format!(
+                    "it is outside the namespace {namespace}, which has such a mount too; add `--namespace root`, or write \
+                     {namespace}/{path}//{name}"
+                )));
+            }
             return Ok((path.to_owned(), name));
         }
         let without_namespace = session

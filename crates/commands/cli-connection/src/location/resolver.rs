@@ -22,6 +22,8 @@ pub struct Resolver {
     base: Location,
     /// Whether `--literal` rules out other meanings.
     is_literal: bool,
+    /// Whether `--namespace` rules out the mounts outside the namespace of `base`.
+    is_namespace_explicit: bool,
     /// The KV mounts that the caller sees.
     mounts: OnceLock<Vec<MountDescription>>,
     credential: OnceLock<CredentialKind>,
@@ -65,10 +67,17 @@ impl Resolver {
         Self {
             client,
             is_literal,
+            is_namespace_explicit: false,
             base,
             mounts: OnceLock::new(),
             credential: OnceLock::new(),
         }
+    }
+
+    /// Sets whether the namespace is from `--namespace`, and not from a context or a project.
+    pub fn with_explicit_namespace(mut self, is_explicit: bool) -> Self {
+        self.is_namespace_explicit = is_explicit;
+        self
     }
 
     /// The mount that `text` means, and the name in it. Only a name with `//` costs requests.
@@ -87,7 +96,11 @@ impl Resolver {
             Some(_) if location.to_string() == self.base.to_string() => Vec::new(),
             Some(_) => return Ok(literal),
         };
-        match self.presence(&self.base, text, kind).await? {
+        let presence = self.presence(&self.base, text, kind).await?;
+        if presence != Presence::Exists {
+            self.check_namespace(text, &location, name).await?;
+        }
+        match presence {
             Presence::Exists => Ok(literal),
             Presence::Missing | Presence::Forbidden => Ok((location, name)),
             Presence::Unknown => Err(CliError::Invalid(format!(
@@ -95,6 +108,37 @@ impl Resolver {
                 self.both_commands(text, &location, name, &options)
             ))),
         }
+    }
+
+    /// Fails if `text` leads out of the selected namespace, and that is explicit or has a mount at the same path.
+    async fn check_namespace(&self, text: &str, location: &Location, name: &str) -> Result<(), CliError> {
+        let Some(namespace) = &self.base.namespace else {
+            return Ok(());
+        };
+        let path = location.to_string();
+        if path.starts_with(&format!("{namespace}/")) {
+            return Ok(());
+        }
+        let inner_path = format!("{namespace}/{path}");
+        let has_namesake = self
+            .mounts()
+            .await?
+            .iter()
+            .any(|mount| full_path(mount) == inner_path);
+        if !has_namesake && !self.is_namespace_explicit {
+            return Ok(());
+        }
+        let mut message = format!(
+            "nothing was done, because {text:?} is outside the namespace {namespace}. For the mount {path}, use `--namespace root`"
+        );
+        if has_namesake {
+            let inner_name = printed_name::with_mount(&inner_path, name);
+            message = format!(
+                "{message}; for the mount {inner_path}, write {}",
+                shell_word(&inner_name)
+            );
+        }
+        Err(CliError::Usage(message))
     }
 
     /// Before a change to the literal name `text`: why it must stop, if only its reading as Vault's path exists. Warns if both
