@@ -41,6 +41,7 @@ use source::{VerifiedFile, of_cluster, read_catalog};
 use std::{
     io::{self, Read, Write},
     path::{Path, PathBuf},
+    slice,
     sync::mpsc::{Receiver, sync_channel},
 };
 use target::ReplacedFile;
@@ -262,7 +263,11 @@ impl Verify {
             let location = backup.file.address().to_string();
             match self.source.verify_found(backup, format) {
                 Ok(verified_file) if format == Format::Json => self.print(&verified_file, true, format)?,
-                Ok(_) => write_line(&format!("ok       {location}"))?,
+                Ok(verified_file) => {
+                    let signers = &self.source.signers;
+                    signers.warn_of_replaced_key(&verified_file.contents, &location, format);
+                    write_line(&format!("ok       {location}"))?;
+                }
                 // Retention has deleted it since the listing.
                 Err(BackupError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(BackupError::Io(error)) if error.kind() != io::ErrorKind::PermissionDenied => {
@@ -295,9 +300,11 @@ impl Verify {
         shows_location: bool,
         format: Format,
     ) -> Result<(), CliError> {
+        let (signers, location) = (&self.source.signers, verified_file.file.address().to_string());
+        signers.warn_of_replaced_key(&verified_file.contents, &location, format);
         let origin = Origin::File {
-            is_signed: !self.source.signers.key.is_empty(),
-            location: shows_location.then(|| verified_file.file.address().to_string()),
+            is_signed: !signers.key.is_empty(),
+            location: shows_location.then_some(location),
             skipped: verified_file.skipped.clone(),
         };
         print(
@@ -346,6 +353,21 @@ impl Signers {
     /// they signed it.
     pub(crate) fn check(&self, contents: &Contents) -> Result<Checkpoint, String> {
         check_signature(contents, &self.key)
+    }
+
+    /// Warns if the last key of the backup's log did not sign it. Saved keys are oldest first, and only a leak replaces one.
+    pub(crate) fn warn_of_replaced_key(&self, contents: &Contents, location: &str, format: Format) {
+        let Ok(checkpoint) = Checkpoint::read_unverified(&contents.statement) else {
+            return;
+        };
+        let prefix = format!("{}+", checkpoint.origin);
+        let last_key = self.key.iter().rfind(|key| key.starts_with(&prefix));
+        if last_key.is_some_and(|key| check_signature(contents, slice::from_ref(key)).is_err()) {
+            format.warn(&format!(
+                "{location} is not signed with its log's last key. If its key was replaced with --after-leak, anyone who has \
+                 that key can forge a backup, so use the file only if they could not have written it"
+            ));
+        }
     }
 }
 

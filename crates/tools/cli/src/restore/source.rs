@@ -11,8 +11,7 @@ use crate::{
     output::Format,
 };
 use clap::Args;
-use conclave_audit::Checkpoint;
-use conclave_backup::{Catalog, check_signature};
+use conclave_backup::Catalog;
 use conclave_cluster::{
     backup::{BackupError, Contents},
     disaster_recovery::{RecoveryNode, RestoreReport},
@@ -27,7 +26,6 @@ use std::{
     fs::File,
     io::{self, Read},
     path::{self, Path, PathBuf},
-    slice,
 };
 
 const AUDIT_KEYS_BYTES_MAX: u64 = 1 << 20;
@@ -53,8 +51,6 @@ pub(super) struct OpenBackup {
     source: BackupSource,
     file: ChosenFile,
     reader: Box<dyn Read>,
-    /// Whether the audit keys are oldest first, as in the offline directory.
-    are_keys_ordered: bool,
 }
 
 impl BackupChoice {
@@ -121,24 +117,10 @@ impl BackupChoice {
                 source,
                 file,
                 reader: backup_file::decode(content)?,
-                are_keys_ordered: true,
             }),
-            None => Ok(OpenBackup {
-                are_keys_ordered: true,
-                ..OpenBackup::new(source, file)?
-            }),
+            None => OpenBackup::new(source, file),
         }
     }
-}
-
-/// Whether the last key of the backup's log did not sign it. Only a leak replaces a log's key.
-fn has_replaced_signer(contents: &Contents, audit_keys: &[String]) -> bool {
-    let Ok(checkpoint) = Checkpoint::read_unverified(&contents.statement) else {
-        return false;
-    };
-    let prefix = format!("{}+", checkpoint.origin);
-    let last_key = audit_keys.iter().rfind(|key| key.starts_with(&prefix));
-    last_key.is_some_and(|key| check_signature(contents, slice::from_ref(key)).is_err())
 }
 
 /// The ID of the restored cluster that has replaced the others of this name, or otherwise the name. Such a cluster has the newest
@@ -166,12 +148,7 @@ impl OpenBackup {
     pub(super) fn new(source: BackupSource, file: ChosenFile) -> Result<Self, CliError> {
         let path = file.file.address().to_path();
         let reader = backup_file::open(&file.file).map_err(|error| backup_error(&path, error.into()))?;
-        Ok(Self {
-            source,
-            file,
-            reader,
-            are_keys_ordered: false,
-        })
+        Ok(Self { source, file, reader })
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -190,12 +167,8 @@ impl OpenBackup {
         let path = self.path();
         let accept = |contents: &Contents| -> Result<(), String> {
             self.source.check(&self.file, contents)?;
-            if self.are_keys_ordered && has_replaced_signer(contents, &self.source.signers.key) {
-                format.warn(
-                    "the key that signed this backup was replaced with --after-leak, and anyone who has it can forge a backup. \
-                     Use the file only if they could not have written it",
-                );
-            }
+            let signers = &self.source.signers;
+            signers.warn_of_replaced_key(contents, &path.display().to_string(), format);
             Ok(())
         };
         let mut review_outcome = None;
