@@ -3,7 +3,10 @@
 //! Invariant: a stream waits here only if it has read everything that was dispatched. It leaves with the position
 //! before the first batch that concerns it, so it skips only batches that do not.
 
-use super::interest::{Interest, Topic};
+use super::{
+    interest::{Interest, Topic},
+    recent_topics::RecentTopics,
+};
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -21,6 +24,9 @@ pub(super) struct WaiterIndex(Mutex<IndexState>);
 struct IndexState {
     /// The end of the last dispatched batch. `None` while the feed is not running.
     position: Option<u64>,
+    /// The state time of the last dispatched entry.
+    time_ms: u64,
+    recent_topics: RecentTopics,
     next_id: u64,
     /// Each sender gets the position up to which its stream may skip.
     waiters: HashMap<u64, (Arc<Interest>, oneshot::Sender<u64>)>,
@@ -60,6 +66,18 @@ impl WaiterIndex {
         position.max(skipped_position.unwrap_or(0))
     }
 
+    /// Advances a lagging stream's position over the dispatched batches that do not concern it. Returns whether that is all
+    /// of them.
+    pub(super) fn skip(&self, position: &mut u64, interest: &Interest) -> bool {
+        let state = self.state();
+        let Some(end) = state.position.filter(|_| state.time_ms < interest.due_ms) else {
+            return false;
+        };
+        let first_concern = state.recent_topics.first_concern(*position, interest);
+        *position = first_concern.unwrap_or(end.max(*position));
+        first_concern.is_none()
+    }
+
     /// Wakes the streams that are concerned by the entries from position `after` to `end`, the last of which has
     /// `time_ms`.
     pub(super) fn dispatch<'t>(
@@ -72,10 +90,13 @@ impl WaiterIndex {
         // Every stream must report pruned entries.
         if state.position != Some(after) {
             state.wake_all();
+            state.recent_topics = RecentTopics::starting_at(after);
         }
+        state.time_ms = state.time_ms.max(time_ms);
         let due = state.by_time.range(..=(time_ms, u64::MAX));
         let mut ids: Vec<u64> = due.map(|(_, id)| *id).collect();
         for topic in topics {
+            state.recent_topics.push((after, end), topic);
             match topic {
                 Topic::Access => state.wake_all(),
                 Topic::Lease(lease) => ids.extend(state.by_lease.get(&lease.0)),
@@ -100,6 +121,7 @@ impl WaiterIndex {
         let mut state = self.state();
         state.wake_all();
         state.position = None;
+        state.recent_topics = RecentTopics::default();
     }
 
     /// The number of waiting streams.
@@ -266,6 +288,39 @@ mod tests {
         index.close();
         assert!(waiter.receiver.try_recv().is_ok());
         assert!(index.register(11, &interest).is_none());
+    }
+
+    #[test]
+    fn a_lagging_stream_skips_to_the_first_batch_that_concerns_it() {
+        let index = running_index();
+        let skip = |mut position: u64, pattern: &str| {
+            let is_current = index.skip(&mut position, &interest(pattern));
+            (position, is_current)
+        };
+        index.dispatch((10, 15), 0, [Topic::Lease(LeaseId([2; 16]))]);
+        index.dispatch((15, 20), 0, [Topic::Change("app/db")]);
+        index.dispatch((20, 25), 0, None);
+        assert_eq!(skip(10, "web"), (25, true));
+        assert_eq!(skip(30, "web"), (30, true));
+        assert_eq!(skip(9, "web"), (9, false));
+        assert_eq!(skip(10, "app/*"), (15, false));
+        assert_eq!(skip(17, "app/db"), (17, false));
+        assert_eq!(skip(20, "app/db"), (25, true));
+        for (after, topic) in [
+            (25, Topic::Access),
+            (26, Topic::Lease(LEASE)),
+            (27, Topic::Certificates),
+        ] {
+            index.dispatch((after, after + 1), 0, [topic]);
+            assert_eq!(skip(after, "web"), (after, false));
+        }
+        index.dispatch((40, 45), 0, None);
+        assert_eq!(skip(28, "web"), (28, false), "entries were pruned");
+        assert_eq!(skip(40, "web"), (45, true));
+        index.dispatch((45, 50), 1_000, None);
+        assert_eq!(skip(45, "web"), (45, false), "its check is due");
+        index.close();
+        assert_eq!(skip(50, "web"), (50, false));
     }
 
     #[tokio::test(start_paused = true)]

@@ -71,6 +71,14 @@ impl Interest {
             })
     }
 
+    /// Whether a change of this secret may match a pattern. Like the index, it ignores what follows a `*`.
+    pub(super) fn may_match(&self, name: &str) -> bool {
+        self.patterns.iter().any(|pattern| match pattern.split_once('*') {
+            Some((prefix, _)) => name.starts_with(prefix),
+            None => name == pattern,
+        })
+    }
+
     /// Whether an entry with this topic may have changed the permissions of the stream's caller.
     pub(super) fn affects_caller(&self, topic: Topic<'_>) -> bool {
         match topic {

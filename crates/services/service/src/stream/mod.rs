@@ -14,6 +14,7 @@
 //! | `interest` | the entries that a change stream may sleep through |
 //! | `index` | wakes the change streams that a batch concerns |
 //! | `reader` | a stream's cursor, over the state and then the feed |
+//! | `recent_topics` | lets a lagging change stream skip the batches that do not concern it |
 //! | `filter` | selects the events for a caller |
 //! | `session` | one stream's session, from opening to closing |
 //! | `barrier` | shares read barriers among the sessions |
@@ -31,6 +32,7 @@ mod interest;
 mod numbering;
 mod open_streams;
 mod reader;
+mod recent_topics;
 mod session;
 mod source;
 

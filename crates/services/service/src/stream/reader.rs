@@ -84,6 +84,9 @@ impl Reader {
         watcher: Option<Watcher<'_>>,
     ) -> Result<Option<NextEntries>, OperationError> {
         loop {
+            if let Some(watcher) = watcher.filter(|_| self.is_behind) {
+                self.is_behind = !self.feed.index.skip(&mut self.position, watcher.interest);
+            }
             if self.is_behind {
                 let batch = self.source.catch_up(self.position, PAGE_SIZE, self.kind).await?;
                 self.is_behind = !batch.is_all;
