@@ -7,10 +7,10 @@ use crate::{
     error::{KeyError, Result},
 };
 use std::sync::{
-    Arc, LazyLock,
+    Arc, LazyLock, Mutex, PoisonError,
     atomic::{AtomicBool, Ordering},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 /// How many jobs can wait for a thread.
 const SHORT_QUEUE_LIMIT: usize = 1024;
@@ -58,6 +58,14 @@ impl SlowPool {
         self.short.run(job).await
     }
 
+    /// Waits until the jobs that [`Self::run`] has queued have started, and returns together with the other callers that wait.
+    ///
+    /// Call it before the use of a key is logged. A busy pool finishes one job at a time, so its callers' next requests would
+    /// each take a Raft round of their own. A group shares one.
+    pub async fn wait_with_group(&self) {
+        self.short.wait_with_group().await;
+    }
+
     /// Like [`Self::run`], for a part of a large request to a fast key.
     pub async fn run_bulk<T: Send + 'static>(
         &self,
@@ -101,6 +109,8 @@ struct Lane {
     /// One permit for each job that runs or waits.
     admissions: Arc<Semaphore>,
     threads: Arc<Semaphore>,
+    /// It is set when the waiting group reaches the front of the queue.
+    group: Mutex<Arc<OnceCell<()>>>,
 }
 
 impl Lane {
@@ -108,7 +118,19 @@ impl Lane {
         Self {
             admissions: Arc::new(Semaphore::new(threads + queue_limit)),
             threads: Arc::new(Semaphore::new(threads)),
+            group: Mutex::default(),
         }
+    }
+
+    async fn wait_with_group(&self) {
+        let lock_group = || self.group.lock().unwrap_or_else(PoisonError::into_inner);
+        let group = Arc::clone(&lock_group());
+        // If the caller that has the group's place in the queue leaves, another one takes a new place.
+        let reach_front = async {
+            drop(self.threads.acquire().await);
+            *lock_group() = Arc::default();
+        };
+        group.get_or_init(|| reach_front).await;
     }
 
     async fn run<T: Send + 'static>(
@@ -199,6 +221,24 @@ mod tests {
         drop(blocker.release);
         assert_eq!((blocker.caller.await, waiting.await), (Ok(()), Ok(1)));
         assert_eq!(blocker.was_cancelled.await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn a_group_waits_for_earlier_jobs_and_outlives_its_first_member() {
+        let pool = small_pool();
+        for _ in 0..2 {
+            assert!(pool.wait_with_group().now_or_never().is_some());
+            let blocker = block(&pool.short).await;
+            let [mut first, mut second, mut third] = [(); 3].map(|()| pool.wait_with_group().boxed());
+            for member in [&mut first, &mut second, &mut third] {
+                assert!(poll!(member).is_pending());
+            }
+            drop(first);
+            assert!(poll!(&mut second).is_pending());
+            drop(blocker.release);
+            second.await;
+            assert!(poll!(&mut third).is_ready());
+        }
     }
 
     #[tokio::test]

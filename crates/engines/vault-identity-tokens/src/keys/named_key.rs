@@ -100,6 +100,9 @@ impl NamedKey {
             detail: request.description,
             certificate: None,
         };
+        if self.settings.algorithm.key_type().is_slow() {
+            SlowPool::shared().wait_with_group().await;
+        }
         let (version, preconditions) = (self.settings.signing, request.preconditions);
         let version = app
             .operations
