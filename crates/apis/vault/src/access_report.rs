@@ -190,6 +190,7 @@ fn visit_role_pages(
             home: &located_mount.namespace.home,
             accessor: &located_mount.mount.accessor,
             after: after.as_deref(),
+            only: None,
         };
         let page = Handle::current().block_on(list(listing))?;
         after = page.picked.last().map(|role| role.name.clone());

@@ -1,7 +1,7 @@
 //! What the filtered lists of tokens, entities and users share.
 //!
-//! Nothing is indexed by their filters, so a search reads every record. One request reads for a limited time, and its
-//! response names the record after which the next one continues.
+//! Only whole names of entities are indexed, so other searches read every record. One request reads for a limited time, and
+//! its response names the record after which the next one continues.
 
 use crate::{call::Call, errors::VaultError, listing, policies::acl_for_token, query};
 use conclave_identity::PreconditionGranularity;

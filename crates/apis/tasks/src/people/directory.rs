@@ -534,7 +534,7 @@ async fn owner_of_login(inquiry: &Inquiry, path: &str) -> Result<Candidates, Tas
 }
 
 /// The entities and users of `api`'s namespace that have one of these names, in any case, and the entities with a name
-/// that starts with one of `prefixes`. It reads every entity once.
+/// that starts with one of `prefixes`.
 pub(super) async fn with_names(
     inquiry: &Inquiry,
     api: &Api,

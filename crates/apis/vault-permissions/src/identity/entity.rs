@@ -146,7 +146,8 @@ impl IndexedRecord for Entity {
             let unbound_id = alias.known_provider_id().filter(|_| alias.provider_id.is_none());
             keys.extend(unbound_id.map(|id| SharedKey::UnboundProviderId { mount_accessor, id }));
         }
-        keys.into_iter().map(SharedKey::text).collect()
+        let keys = keys.into_iter().map(SharedKey::text);
+        keys.chain(self.search_keys()).collect()
     }
 }
 

@@ -6,6 +6,7 @@
 //! | `membership`, `group_age` | an entity's groups at a given time |
 //! | `login`, `provider_account` | find or create the entity for a login |
 //! | `verified_name` | the name by which a person is shown |
+//! | `search_keys` | finds the candidates of a search by whole names |
 //! | `token_entity` | a token's entity, for authorization |
 //! | `certificate_link` | locks out the client certificates of a disabled entity |
 //! | `snapshot` | an entity with its groups, for the crates that extend the identity engine |
@@ -21,6 +22,7 @@ pub mod holders;
 pub mod login;
 pub mod membership;
 pub mod provider_account;
+pub mod search_keys;
 pub mod snapshot;
 pub mod token_entity;
 mod verified_name;

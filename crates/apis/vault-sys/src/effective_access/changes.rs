@@ -326,7 +326,7 @@ impl Affected {
         evaluator.check_time().await?;
         let (kind, directory) = visibility::role_directory(mount);
         require(may(evaluator.call, Operation::List, &directory), DENIED)?;
-        let roles = visibility::login_policies(evaluator.call, mount).await?;
+        let roles = visibility::login_policies(evaluator.call, mount, None).await?;
         let is_for_applications = Application::directory(&mount.path, mount.mount.engine.name()).is_some();
         for (name, policies) in roles.ok_or_else(|| Unknown(TOO_MANY.to_owned()))? {
             let policies = policies.ok_or_else(|| Unknown(DENIED.to_owned()))?;

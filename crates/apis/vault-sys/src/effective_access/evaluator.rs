@@ -55,8 +55,8 @@ pub(super) struct Evaluator<'a> {
     pub(super) kv_mounts: Vec<Arc<LocatedMount>>,
     pub(super) unknown: BTreeSet<String>,
     pub(super) own_mounts: Vec<Arc<LocatedMount>>,
-    /// By accessor.
-    login_policies: BTreeMap<String, Option<LoginPolicies>>,
+    /// By accessor, and by name if only one user or role was read.
+    login_policies: BTreeMap<(String, Option<String>), Option<LoginPolicies>>,
     now_ms: u64,
     ends_at: Instant,
 }
@@ -230,11 +230,17 @@ impl<'a> Evaluator<'a> {
                     names
                 }
             };
-            if !self.login_policies.contains_key(&alias.mount_accessor) {
-                let roles = visibility::login_policies(self.call, mount).await?;
-                self.login_policies.insert(alias.mount_accessor.clone(), roles);
+            // Mappings and token roles can be stored in any case, so only a list finds them.
+            let is_listed =
+                kind == AuthKind::Token || matches!(kind.traits().grants, LoginGrants::Mappings { .. });
+            let only =
+                (!is_listed).then(|| names.first().map_or_else(String::new, |name| name.to_lowercase()));
+            let key = (alias.mount_accessor.clone(), only);
+            if !self.login_policies.contains_key(&key) {
+                let roles = visibility::login_policies(self.call, mount, key.1.as_deref()).await?;
+                self.login_policies.insert(key.clone(), roles);
             }
-            let roles = self.login_policies[&alias.mount_accessor].as_ref();
+            let roles = self.login_policies[&key].as_ref();
             let roles =
                 roles.ok_or_else(|| Unknown("an auth method has too many users or roles".to_owned()))?;
             let lists = names

@@ -18,6 +18,7 @@ use conclave_vault_policy::{
 use std::collections::BTreeSet;
 
 const ROWS_MAX: usize = 2_000;
+const MOUNTS_PER_YIELD: usize = 64;
 const TOO_MANY: &str = "the policies have too many rules";
 
 /// The name of an operation, and a route and request that carry it out.
@@ -158,14 +159,22 @@ pub(super) async fn probes(
     let too_many = || Unknown(TOO_MANY.to_owned());
     let patterns: Vec<&str> = patterns.iter().map(String::as_str).collect();
     let (mut probes, mut other_patterns) = (Vec::new(), patterns.clone());
-    for mount in &evaluator.kv_mounts {
-        evaluator.check_time().await?;
+    for (index, mount) in evaluator.kv_mounts.iter().enumerate() {
+        let path = mount.namespace.path_of(&mount.path);
+        let is_reached = patterns
+            .iter()
+            .any(|pattern| pattern.starts_with(path.as_str()) || PathScope::may_cover(pattern, &path));
+        if is_reached || index % MOUNTS_PER_YIELD == 0 {
+            evaluator.check_time().await?;
+        }
+        if !is_reached {
+            continue;
+        }
         let routes = if mount.mount.engine == Engine::KvV1 {
             KV_V1_ROUTES
         } else {
             KV_V2_ROUTES
         };
-        let path = mount.namespace.path_of(&mount.path);
         let directories: BTreeSet<String> = routes.iter().map(|route| format!("{path}{}", route.1)).collect();
         let directories = Vec::from_iter(directories);
         // A rule for exactly one directory matches no secret, so it is shown as a path.

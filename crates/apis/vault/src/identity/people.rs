@@ -19,7 +19,7 @@ use conclave_service::{
     mounts::{LocatedMount, Namespace},
     operations::OperationError,
 };
-use conclave_vault_permissions::past::PastPermissions;
+use conclave_vault_permissions::{identity::search_keys, past::PastPermissions};
 use conclave_vault_policy::Operation;
 use serde_json::json;
 use std::{
@@ -193,22 +193,6 @@ impl<'a> People<'a> {
     }
 }
 
-/// Whether `text`, which is in lowercase, is a merged ID, a certificate's principal, a former name or `ACCESSOR/PROVIDER_ID`.
-fn has_identifier(entity: &Entity, text: &str) -> bool {
-    let is_match = |identifier: &String| identifier.to_lowercase() == text;
-    entity
-        .merged
-        .iter()
-        .chain(&entity.certificate_principals)
-        .any(is_match)
-        || entity.aliases.iter().any(|alias| {
-            let account = alias
-                .known_provider_id()
-                .map(|id| format!("{}/{id}", alias.mount_accessor));
-            alias.former_names.iter().chain(&account).any(is_match)
-        })
-}
-
 /// `LIST identity/entity/id?search=TEXT`: the entities with any of these texts in a name or ID, and those with a name
 /// that starts with a `prefix`.
 ///
@@ -228,39 +212,68 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
     let acl = search::current_acl(call).await?;
     let bounds = SearchBounds::begin(call, acl.as_deref())?;
     let people = People::of(&call.app, &call.address.namespace).await?;
-    let may_read = |entity: &Entity| {
+    let may_read = |id: &str| {
         acl.as_ref().is_none_or(|acl| {
-            let path = format!("identity/entity/id/{}", entity.id);
+            let path = format!("identity/entity/id/{id}");
             acl.decide(&search::request(call, Operation::Read, &path))
                 .is_some()
         })
     };
+    let select = |entity: &Entity| {
+        let (person, identifiers) = (people.describe(entity), entity.identifiers());
+        let is_match = texts.iter().any(|text| person.matches(text, is_exact))
+            || identifiers
+                .iter()
+                .any(|identifier| texts.contains(&identifier.to_lowercase()))
+            || person.names.iter().any(has_prefix);
+        (is_match && (wants_applications || !person.is_application)).then(|| (entity.id.clone(), person))
+    };
     let (mut key_info, mut unreadable, mut after) = (BTreeMap::new(), 0_usize, bounds.after.clone());
-    // A search that matches every entity needs no more than its limit.
+    let (home, mut candidates) = (call.namespace_path(), None);
+    if is_exact && after.is_none() {
+        candidates = match search_keys::candidates(&call.app, home, &texts, &prefixes, bounds.limit).await {
+            // The scan skips a corrupt record.
+            Err(OperationError::Damaged(_)) => None,
+            result => result?,
+        };
+    }
+    // A search that matches most entities needs little more than its limit.
     let mut read_size = bounds.limit.min(ENTITIES_PER_READ);
-    let next = 'scan: loop {
-        let (home, deadline) = (call.namespace_path(), call.deadline());
-        let page = entity::page(&call.app, home, after.as_deref(), read_size, Some, deadline).await?;
-        read_size = ENTITIES_PER_READ;
-        for entity in &page.picked {
-            if may_read(entity) {
-                let person = people.describe(entity);
-                let matches = |text: &String| person.matches(text, is_exact) || has_identifier(entity, text);
-                let is_match = texts.iter().any(matches) || person.names.iter().any(has_prefix);
-                if is_match && (wants_applications || !person.is_application) {
-                    key_info.insert(entity.id.clone(), person);
+    let next = if let Some(entities) = candidates {
+        let readable_entities = entities.iter().filter(|entity| may_read(&entity.id));
+        key_info.extend(readable_entities.filter_map(|entity| select(entity)));
+        if acl.is_some() {
+            let ids = search_keys::all_ids(&call.app, home).await?;
+            unreadable = ids.iter().filter(|id| !may_read(id)).count();
+        }
+        None
+    } else {
+        'scan: loop {
+            let page = entity::page(
+                &call.app,
+                home,
+                after.as_deref(),
+                read_size,
+                Some,
+                call.deadline(),
+            )
+            .await?;
+            read_size = (read_size * 2).clamp(1, ENTITIES_PER_READ);
+            for entity in &page.picked {
+                if may_read(&entity.id) {
+                    key_info.extend(select(entity));
+                } else {
+                    unreadable += 1;
                 }
-            } else {
-                unreadable += 1;
+                if bounds.is_reached(key_info.len()) {
+                    break 'scan Some(entity.id.clone());
+                }
             }
-            if bounds.is_reached(key_info.len()) {
-                break 'scan Some(entity.id.clone());
+            if !page.has_more {
+                break None;
             }
+            after = page.picked.last().map(|entity| entity.id.clone());
         }
-        if !page.has_more {
-            break None;
-        }
-        after = page.picked.last().map(|entity| entity.id.clone());
     };
     let keys: Vec<&String> = key_info.keys().collect();
     let result = json!({ "keys": keys, "key_info": key_info, "next": next, "unreadable": unreadable });

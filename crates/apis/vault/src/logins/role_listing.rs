@@ -2,7 +2,7 @@
 
 use super::{TokenParameters, issue::policies};
 use conclave_api::AppState;
-use conclave_catalog::registry::{Page, Record};
+use conclave_catalog::registry::{Page, Record, RegistryError};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use futures::future::BoxFuture;
@@ -20,6 +20,8 @@ pub struct RoleListing<'a> {
     pub(crate) accessor: &'a str,
     /// The last name of the previous page.
     pub(crate) after: Option<&'a str>,
+    /// The stored name of the only user or role to list. A method with mappings ignores it.
+    pub(crate) only: Option<&'a str>,
 }
 
 /// A user or role, and the tokens that it issues.
@@ -214,8 +216,20 @@ impl<'a> RoleListing<'a> {
             })
         };
         Box::pin(async move {
-            let after = self.after.map(|name| format!("{}/{name}", self.accessor));
             let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+            if let Some(name) = self.only {
+                let name = format!("{}/{name}", self.accessor);
+                let record = match registry.lookup::<R>(self.home, &name, deadline).await {
+                    // A page skips a corrupt record too.
+                    Err(RegistryError::Damaged(_)) => None,
+                    lookup => lookup?.record,
+                };
+                return Ok(Page {
+                    picked: Vec::from_iter(record.and_then(|record| pick(&name, record))),
+                    has_more: false,
+                });
+            }
+            let after = self.after.map(|name| format!("{}/{name}", self.accessor));
             let page = registry.page::<R, _>(
                 self.home,
                 self.accessor,

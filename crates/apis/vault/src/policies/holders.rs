@@ -114,6 +114,7 @@ impl HolderSearch<'_> {
                 home: call.namespace_path(),
                 accessor: &located_mount.mount.accessor,
                 after: after.as_deref(),
+                only: None,
             };
             let page = list(listing).await?;
             after = page.picked.last().map(|role| role.name.clone());

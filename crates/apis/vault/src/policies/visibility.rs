@@ -44,10 +44,11 @@ pub fn role_directory(located_mount: &LocatedMount) -> (&'static str, String) {
     }
 }
 
-/// Names are in lowercase. `None` if this node cannot list them all.
+/// Names are in lowercase. `None` if this node cannot list them all. `only` selects one user or role by its stored name.
 pub fn login_policies<'a>(
     call: &'a Call,
     located_mount: &'a LocatedMount,
+    only: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Option<LoginPolicies>, OperationError>> {
     async move {
         let method = call.address.backends.for_engine(located_mount.mount.engine).auth;
@@ -62,6 +63,7 @@ pub fn login_policies<'a>(
                 home: call.namespace_path(),
                 accessor: &located_mount.mount.accessor,
                 after: after.as_deref(),
+                only,
             };
             let page = list(listing).await?;
             after = page.picked.last().map(|role| role.name.clone());

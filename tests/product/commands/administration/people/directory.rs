@@ -385,3 +385,40 @@ async fn one_search_finds_the_same_name_and_the_addresses_with_it() {
     let details = details.expect(200).json();
     assert_eq!(column(&details["suggested_links"], "id"), [&ids[0], &ids[1]]);
 }
+
+#[tokio::test]
+async fn an_indexed_search_finds_what_a_scan_finds() {
+    let (_cluster, root) = start().await;
+    add_user(&root, "ada", &[]).await;
+    let (_, id) = log_in(&root, "ada").await;
+    let own_path = format!("identity/entity/id/{id}");
+    let entity = root.get(&own_path).await.expect(200).json();
+    let other = json!({"name": "Bob", "metadata": {"email": "Ada@corp.example"}});
+    root.post("identity/entity", other).await.expect(200);
+    let rules = [("identity/entity/id/", "list"), (own_path.as_str(), "read")];
+    write_policy(&root, "partial", &rules).await;
+    let (partial, _) = root.create_token(json!({"policies": ["partial"]})).await;
+    let generated_name = text(&entity["data"]["name"]);
+    for name in [
+        "ADA",
+        "bob",
+        "ada%40corp.example",
+        "x&prefix=ada%40",
+        generated_name,
+        id.as_str(),
+    ] {
+        let path = format!("identity/entity/id?list=true&exact=true&search={name}");
+        for (caller, unreadable) in [(&root, 0), (&partial, 1)] {
+            let indexed = caller.get(&path).await.expect(200).json();
+            // A prefix without an `@` forces a scan.
+            let scanned = caller
+                .get(&format!("{path}&prefix=nobody"))
+                .await
+                .expect(200)
+                .json();
+            assert_eq!(indexed["data"], scanned["data"], "{name}");
+            assert_eq!(indexed["data"]["unreadable"], unreadable, "{name}");
+            assert!(unreadable > 0 || indexed["data"]["keys"] != json!([]), "{name}");
+        }
+    }
+}

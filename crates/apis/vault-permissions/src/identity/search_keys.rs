@@ -1,0 +1,121 @@
+//! Narrows a search for entities by whole names or email addresses to a few candidates, with the in-memory index.
+
+use super::entity::{self, DIRECTORY, Entity, EntityKey, audit_alias, fold_case};
+use conclave_api::AppState;
+use conclave_proto::{
+    kinds::AuthKind,
+    tasks::people::{LoginMetadata, Person, PersonLogin},
+};
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+impl Entity {
+    /// Its merged IDs, certificates' principals and former names, and each account as `ACCESSOR/PROVIDER_ID`.
+    pub fn identifiers(&self) -> Vec<String> {
+        let mut identifiers = Vec::from_iter(self.merged.iter().chain(&self.certificate_principals).cloned());
+        for alias in &self.aliases {
+            identifiers.extend_from_slice(&alias.former_names);
+            let provider_id = alias.known_provider_id();
+            identifiers.extend(provider_id.map(|id| format!("{}/{id}", alias.mount_accessor)));
+        }
+        identifiers
+    }
+
+    /// The keys of all its names and identifiers. To save memory, it omits a lowercase ID and a generated name, which
+    /// [`candidates`] looks up directly.
+    pub(super) fn search_keys(&self) -> BTreeSet<String> {
+        let mut person = Person::of_entity(&self.id, &self.name, &self.metadata, false);
+        for alias in &self.aliases {
+            // The index does not know the mounts. An LDAP login has every name that another type would have.
+            let login = PersonLogin {
+                method: AuthKind::Ldap.name().to_owned(),
+                name: audit_alias(&alias.mount_accessor, &alias.name).to_owned(),
+                ..PersonLogin::default()
+            };
+            let (reported, custom) = (&alias.metadata, &alias.custom_metadata);
+            person.add_login(login, LoginMetadata { reported, custom });
+        }
+        let mut names = person.names;
+        names.retain(|name| *name != self.name || !name.starts_with("entity_") || name.contains('@'));
+        names.extend(self.verified_names().map(str::to_owned));
+        names.extend(self.identifiers());
+        names.extend((self.id != fold_case(&self.id)).then(|| self.id.clone()));
+        names.iter().map(|name| search_key(&fold_case(name))).collect()
+    }
+}
+
+/// An address shares the key of its local part.
+fn search_key(text: &str) -> String {
+    format!("search/{}", text.split('@').next().unwrap_or(text))
+}
+
+/// A superset of the entities that have one of `texts` as a name, ID or identifier, or a name that starts with one of
+/// `prefixes`. Both are in lowercase. `None` if a prefix has no `@`, or if there are `limit` candidates or more.
+pub async fn candidates(
+    app: &AppState,
+    home: &NamespacePath,
+    texts: &[String],
+    prefixes: &[String],
+    limit: usize,
+) -> Result<Option<Vec<Arc<Entity>>>, OperationError> {
+    if !prefixes.iter().all(|prefix| prefix.contains('@')) {
+        return Ok(None);
+    }
+    let (registry, deadline) = (app.operations.registry(), app.deadline());
+    let keys = BTreeSet::from_iter(texts.iter().chain(prefixes).map(|text| search_key(text)));
+    let mut entities = BTreeMap::new();
+    for key in keys {
+        for path in registry
+            .names_with_key::<Entity>(home, &key, limit, deadline)
+            .await?
+        {
+            let lookup = registry.lookup::<Entity>(home, &path, deadline).await?;
+            entities.extend(lookup.record.map(|entity| (entity.id.clone(), entity)));
+        }
+        if entities.len() >= limit {
+            return Ok(None);
+        }
+    }
+    for text in texts {
+        for key in [EntityKey::Id(text), EntityKey::Name(text)] {
+            let entity = entity::find(app, home, key, deadline).await?;
+            entities.extend(entity.map(|entity| (entity.id.clone(), entity)));
+        }
+    }
+    Ok((entities.len() < limit).then(|| entities.into_values().collect()))
+}
+
+/// The IDs of all entities of a namespace, from an index.
+pub async fn all_ids(app: &AppState, home: &NamespacePath) -> Result<Vec<String>, OperationError> {
+    let registry = app.operations.registry();
+    let ids = registry.names_after::<Entity>(home, DIRECTORY, "", usize::MAX, app.deadline());
+    Ok(ids.await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::entity::Alias;
+    use conclave_catalog::registry::IndexedRecord;
+
+    #[test]
+    fn the_index_has_every_name_by_its_local_part() {
+        let mut alias = Alias::new("auth_oidc_1", "Subject", 0);
+        alias
+            .metadata
+            .insert("username".to_owned(), "Ada@a.example".to_owned());
+        alias.former_names.push("Former".to_owned());
+        let mut entity = Entity::new(0);
+        entity.aliases.push(alias);
+        entity.certificate_principals.insert("cn:Ada".to_owned());
+        let keys = entity.index_keys();
+        for text in ["subject", "ada", "ada@", "ada@a.example", "former", "cn:ada"] {
+            assert!(keys.contains(&search_key(text)), "{text}");
+        }
+        assert!(!keys.contains(&search_key(&entity.name)));
+    }
+}
