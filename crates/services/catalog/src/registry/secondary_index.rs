@@ -50,7 +50,7 @@ pub(super) struct IndexId {
 type KeysOf = fn(&StoredRecord) -> Option<Vec<String>>;
 
 /// Estimated memory for all indexes.
-pub(super) const BYTES_MAX: usize = 256 << 20;
+pub(super) const BYTES_MAX: usize = 512 << 20;
 /// Estimated memory for one key of one record, and for a record without its keys.
 const KEY_BYTES: usize = 64;
 const RECORD_BYTES: usize = 192;
