@@ -230,6 +230,7 @@ async fn requests_do_not_wake_the_change_streams_of_other_secrets() {
         root.get(&format!("secret/data/{name}")).await.expect(200);
         let other = Bearer::create(&cluster, json!({"policies": ["watcher"]})).await;
         other.revoke(&cluster).await;
+        cluster.status(0).await.expect("the node responds");
         // So each round has a batch of its own.
         busy.read_until(&name).await;
     }

@@ -12,6 +12,20 @@ use conclave_cluster::{
     state::StateView,
 };
 
+/// The details of operators' requests that only read. Monitors and consoles repeat these every few seconds.
+const OPERATOR_READS: [&str; 10] = [
+    "audit check",
+    "certificates list",
+    "checklist",
+    "cluster list",
+    "cluster standbys",
+    "cluster stream opened",
+    "cluster versions",
+    "seal list",
+    "seal status",
+    "status",
+];
+
 /// What an entry means for change streams.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Topic<'e> {
@@ -130,8 +144,10 @@ fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
         return None;
     }
     let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
+    let detail = details.and_then(|details| details.detail.as_deref());
     // The state machine ensures that the action matches the operation (rule 13).
     match entry.action {
+        Action::Operate if detail.is_some_and(|detail| OPERATOR_READS.contains(&detail)) => None,
         Action::Revoke if details.is_some_and(|details| details.certificate.is_some()) => {
             Some(Topic::Certificates)
         }
