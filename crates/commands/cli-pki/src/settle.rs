@@ -145,6 +145,15 @@ impl Settle {
             let rows: Vec<_> = outcomes.iter().map(Outcome::row).collect();
             table(["MOUNT", "LISTS", "ADDED", "STATE"], &rows)
         })?;
+        if outcomes
+            .iter()
+            .any(|outcome| matches!(outcome.kinds.0, Engine::Pki))
+        {
+            format.warn(
+                "no CRL lists a root. If you revoked one after the backup, it is trusted again until you repeat that; \
+                 `conclave pki issuer list` shows its state",
+            );
+        }
         match problems.is_empty() {
             true => Ok(()),
             false => Err(CliError::Other(problems.join("\n"))),
