@@ -48,6 +48,10 @@ pub(super) async fn check_existence(
             format!("{MATCHES_NOTHING}, which must not repeat the mount's path, {location}")
         } else if filter.name.is_some() && name.ends_with('/') {
             "no secret has this name; select a directory with --prefix".to_owned()
+        } else if location.mount.is_none() && printed_name::split(name).is_some() {
+            "you can see no mount at the path before `//`, and no secret has this literal name. Check the name, or look in \
+             `conclave mount deleted` and `conclave namespace deleted`"
+                .to_owned()
         } else {
             MATCHES_NOTHING.to_owned()
         };
@@ -301,18 +305,48 @@ pub(super) async fn check_namespace(
         let last_creation_or_deletion = entries
             .iter()
             .rfind(|entry| entry.event.difference.before.is_none() || entry.event.difference.after.is_none());
-        // These events have no ID, so only the title tells a restored namespace from a new one.
-        if has_existed
-            && last_creation_or_deletion
-                .is_some_and(|entry| entry.change.title.as_deref() != Some("namespace restore"))
-        {
-            let reason = "it was deleted since that time, and a new one at its path has none of its data. `conclave namespace \
-                          deleted` shows the ID for `conclave namespace restore`, which needs the path to be free";
+        if let Some(entry) = last_creation_or_deletion.filter(|_| has_existed) {
+            // These events have no ID, so nothing proves that a restored namespace is the one of that time.
+            let reason = if entry.change.title.as_deref() == Some("namespace restore") {
+                "it was deleted since that time, and the restored one may be another that had this path. Check its contents, \
+                 and whether `conclave namespace deleted` still lists the path"
+            } else {
+                "it was deleted since that time, and a new one at its path has none of its data. `conclave namespace \
+                 deleted` shows the ID for `conclave namespace restore`, which needs the path to be free"
+            };
             report
                 .obstacles
                 .push(obstacle(&format!("namespace {path}"), reason));
             break;
         }
+    }
+    Ok(())
+}
+
+/// For users and people: warns if any group's members changed since that time, because those are events of the group.
+pub(super) async fn check_memberships(
+    api: &Api,
+    request: &UndoRequest,
+    to_ms: u64,
+    report: &mut UndoReport,
+) -> Result<(), TaskError> {
+    let Some(filter) = request
+        .configuration
+        .as_ref()
+        .filter(|filter| matches!(filter.kind.as_deref(), Some("user" | "person")))
+    else {
+        return Ok(());
+    };
+    let groups = ConfigurationFilter {
+        namespace: filter.namespace.clone(),
+        kind: Some("group".to_owned()),
+        ..ConfigurationFilter::default()
+    };
+    let events = configuration_events(api, groups, to_ms).await?;
+    if events.iter().any(|event| !event.difference.members.is_empty()) {
+        let warning = "members of groups or teams changed since that time, and this selection does not undo that; see \
+                       `conclave history --kind group`";
+        report.warnings.push(warning.to_owned());
     }
     Ok(())
 }

@@ -114,6 +114,7 @@ impl Timelines {
             selection::check_namespace(api, request, to_ms, report).await?;
             selection::check_mount(api, request, to_ms, report).await?;
             selection::check_deleted_mounts(api, request, to_ms, report).await?;
+            selection::check_memberships(api, request, to_ms, report).await?;
             if starts == [None, None] && report.obstacles.is_empty() {
                 selection::require_past(to_ms)?;
                 selection::check_existence(api, request, to_ms, report).await?;

@@ -128,6 +128,8 @@ impl<'a> SecretTarget<'a> {
             let (location, name) = resolver.locate(typed_name, NameKind::Secret).await?;
             if name != typed_name {
                 resolver = resolver.within(&location);
+            } else if intent == Intent::Read {
+                resolver.warn_if_ambiguous(name, format).await;
             }
             Ok(Self {
                 client,

@@ -97,7 +97,7 @@ impl Scope {
     ) -> Result<Self, CliError> {
         let client = connection.client()?;
         let mut resolver = options.resolver(&client, &options.resolve(connection)?);
-        let (location, path) = resolver.locate(text, kind_of(text)).await?;
+        let (location, path) = resolver.locate_unambiguous(text, kind_of(text)).await?;
         if path != text {
             resolver = resolver.within(&location);
         }

@@ -67,7 +67,11 @@ impl ObjectHistory {
             ..self.extent.query()
         });
         let changes = Changes::read(&self.scope.connection.client()?, queries, self.extent.limit).await?;
-        changes.print(format, text::details)
+        changes.print(format, text::details)?;
+        if format == Format::Text && objects.iter().any(|&(kind, _)| kind == "person") {
+            format.print_stderr("For memberships of groups and teams: conclave history --kind group");
+        }
+        Ok(())
     }
 }
 

@@ -59,7 +59,7 @@ impl Selection {
                     None => (self.prefix.as_deref().unwrap_or_default(), NameKind::Prefix),
                 };
                 let resolver = self.location.resolver(&connection.client()?, &location);
-                let (location, text) = resolver.locate(text, kind).await?;
+                let (location, text) = resolver.locate_unambiguous(text, kind).await?;
                 let (name, prefix) = match kind {
                     NameKind::Secret => (Some(text.to_owned()), String::new()),
                     NameKind::Prefix => (None, text.to_owned()),

@@ -113,6 +113,8 @@ impl List {
         let (location, prefix) = resolver.locate(typed_prefix, NameKind::Prefix).await?;
         if prefix != typed_prefix {
             resolver = resolver.within(&location);
+        } else {
+            resolver.warn_if_ambiguous(prefix, format).await;
         }
         // A script that gives --mount passes the names on with the same option.
         let shows_mount = prefix != typed_prefix || io::stdout().is_terminal();

@@ -462,4 +462,12 @@ async fn a_printed_name_selects_a_person_and_a_recreated_group_is_listed() {
     admin.succeed("group delete ops --yes");
     admin.succeed("group create ops");
     admin.expect(&undo_creation, 1, &["another group has its name now"]);
+
+    admin.succeed("group update ops --add-member user:mal");
+    let undo = format!(
+        "undo --to {} --kind user --name mal --yes",
+        start_of_last_change(&admin)
+    );
+    admin.expect(&undo, 0, &["conclave history --kind group"]);
+    admin.expect("user history mal", 0, &["conclave history --kind group"]);
 }

@@ -215,7 +215,8 @@ async fn a_selection_that_cannot_match_is_no_success() {
             1,
             "conclave namespace restore",
         ),
-        ("--kind policy --namespace restored", 0, "nothing to undo since"),
+        ("--kind policy --namespace restored", 1, "may be another"),
+        ("--prefix gone//", 1, "conclave mount deleted"),
         ("--mount team", 1, "conclave mount restore kv_"),
     ] {
         admin.expect(&format!("undo --to {time} {selection} --yes"), code, &[text]);

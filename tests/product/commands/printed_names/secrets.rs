@@ -211,6 +211,16 @@ async fn a_full_path_is_never_guessed() {
     shell.run("put {}", "team/kv//other", "mounted", 0);
     shell.run("put {} --literal", "team/kv//db", "literal", 0);
     assert_eq!(shell.output("get {}", "team/kv//db"), "literal");
+    for (line, code) in [
+        ("get {}db", 0),
+        ("list {}", 0),
+        ("history --prefix {}", 5),
+        ("undo --to 1s --prefix {} --yes", 5),
+        ("delete --prefix {} --soft --dry-run", 5),
+    ] {
+        let (_, notice) = shell.run(line, "team/kv//", "", code);
+        assert!(notice.contains("`--mount team/kv`"), "{line}: {notice}");
+    }
 
     // Resolving needs no permission for metadata, and spends no use of a token.
     vault

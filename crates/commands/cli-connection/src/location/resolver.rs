@@ -83,18 +83,8 @@ impl Resolver {
     /// The mount that `text` means, and the name in it. Only a name with `//` costs requests.
     pub async fn locate<'t>(&self, text: &'t str, kind: NameKind) -> Result<(Location, &'t str), CliError> {
         let literal = (self.base.clone(), text);
-        let Some((path, name)) = printed_name::split(text).filter(|_| self.may_have_mount(text)) else {
+        let Some((location, name)) = self.printed_meaning(text).await? else {
             return Ok(literal);
-        };
-        let location = match printed_mount(self.mounts().await?, path) {
-            Some(mount) => location_of(mount),
-            None if text.starts_with(Location::YAML_STORE) => Location::new(None, Some(Location::YAML_STORE)),
-            None => return Ok(literal),
-        };
-        let options = match self.base.mount {
-            None => self.options_for(&location),
-            Some(_) if location.to_string() == self.base.to_string() => Vec::new(),
-            Some(_) => return Ok(literal),
         };
         let presence = self.presence(&self.base, text, kind).await?;
         if presence != Presence::Exists {
@@ -105,8 +95,70 @@ impl Resolver {
             Presence::Missing | Presence::Forbidden => Ok((location, name)),
             Presence::Unknown => Err(CliError::Invalid(format!(
                 "nothing was done, because this credential cannot check whether a secret is literally named {text:?}.{}",
-                self.both_commands(text, &location, name, &options)
+                self.both_commands(text, &location, name, &self.missing_options(&location))
             ))),
+        }
+    }
+
+    /// Like [`Self::locate`], but fails if a literal name hides a mount.
+    pub async fn locate_unambiguous<'t>(
+        &self,
+        text: &'t str,
+        kind: NameKind,
+    ) -> Result<(Location, &'t str), CliError> {
+        let (location, name) = self.locate(text, kind).await?;
+        if name == text
+            && let Some(ambiguity) = self.ambiguity(text).await?
+        {
+            return Err(CliError::Invalid(format!(
+                "nothing was done, because {ambiguity}"
+            )));
+        }
+        Ok((location, name))
+    }
+
+    /// For a name that [`Self::locate`] took literally: warns if it hides a mount.
+    pub async fn warn_if_ambiguous(&self, text: &str, format: Format) {
+        if let Ok(Some(ambiguity)) = self.ambiguity(text).await {
+            format.warn(&format!("the name is taken literally, but {ambiguity}"));
+        }
+    }
+
+    /// For a name that [`Self::locate`] took literally: a clause that says how to select each meaning, if it has two.
+    async fn ambiguity(&self, text: &str) -> Result<Option<String>, ClientError> {
+        let Some((location, name)) = self.printed_meaning(text).await? else {
+            return Ok(None);
+        };
+        let options: Vec<_> = self.options_for(&location).into_iter().map(shell_word).collect();
+        let name = match name {
+            "" => "no name or prefix".to_owned(),
+            name => format!("{name:?}"),
+        };
+        Ok(Some(format!(
+            "{text:?} has two meanings. For the literal name, add --literal; for the mount {location}, use `{}` with {name}",
+            options.join(" ")
+        )))
+    }
+
+    /// `text` read as `MOUNT//NAME`, if the caller sees that mount and the options allow it.
+    async fn printed_meaning<'t>(&self, text: &'t str) -> Result<Option<(Location, &'t str)>, ClientError> {
+        let Some((path, name)) = printed_name::split(text).filter(|_| self.may_have_mount(text)) else {
+            return Ok(None);
+        };
+        let location = match printed_mount(self.mounts().await?, path) {
+            Some(mount) => location_of(mount),
+            None if text.starts_with(Location::YAML_STORE) => Location::new(None, Some(Location::YAML_STORE)),
+            None => return Ok(None),
+        };
+        let is_allowed = self.base.mount.is_none() || location.to_string() == self.base.to_string();
+        Ok(is_allowed.then_some((location, name)))
+    }
+
+    /// The options that a command needs in addition to select the result of [`Self::printed_meaning`].
+    fn missing_options<'l>(&self, location: &'l Location) -> Vec<&'l str> {
+        match self.base.mount {
+            None => self.options_for(location),
+            Some(_) => Vec::new(),
         }
     }
 
