@@ -188,7 +188,7 @@ impl Vault {
             run_result = result.map_err(CliError::from);
         }
         report.append(&mut step)?;
-        if self.undelete.is_none() && report.has_versions_without_values() {
+        if report.has_versions_without_values() {
             report.note(DELETED_VALUES_NOTE);
         }
         if mount_state == MountState::Existing {

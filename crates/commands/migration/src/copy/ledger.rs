@@ -44,7 +44,8 @@ pub(super) struct Record {
     /// Conclave's mount.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) former_source_accessors: Vec<String>,
-    /// For a KV v2 secret that was overwritten: the current version that the import left.
+    /// For a KV v2 secret that was overwritten: the current version that the import left. For `--undelete`: the version
+    /// that may be undeleted at the source.
     pub(super) version: Option<u32>,
     /// For a token or a secret ID: its accessor in Conclave. Older imports ignore it and do not record it. The cluster does
     /// not interpret records, so it needs no state machine version.
@@ -112,6 +113,18 @@ impl Ledger {
             records,
             dirty_keys: BTreeSet::new(),
         })
+    }
+
+    /// A second writer, for keys that this one does not change concurrently.
+    pub(super) fn without_records(&self) -> Self {
+        Self {
+            server: self.server.clone(),
+            path: self.path.clone(),
+            value_bytes_max: self.value_bytes_max,
+            is_dry_run: self.is_dry_run,
+            records: BTreeMap::new(),
+            dirty_keys: BTreeSet::new(),
+        }
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Record> {

@@ -22,7 +22,7 @@
 //! | `audit_devices` | compares audit devices, and enables none |
 //! | `credentials` | passwords, secret IDs and tokens |
 //! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
-//! | `secrets`, `overwritten_secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
+//! | `secrets`, `overwritten_secrets`, `deleted_secrets`, `destroyed_versions`, `undeleted_versions` | the contents of KV mounts |
 //! | `engines` | what the engines other than KV share |
 //! | `transit` | the keys of transit mounts |
 //! | `ssh` | the CA keys and roles of SSH mounts |
@@ -76,6 +76,7 @@ mod service_account;
 mod ssh;
 mod terraform;
 mod transit;
+mod undeleted_versions;
 mod unsupported;
 
 pub use credentials_file::Credentials;

@@ -13,7 +13,7 @@ use crate::{
     secrets::{
         destination::CopyError,
         reading::{SecretState, SecretVersions},
-        source::{KvSettings, Source, effective_max_versions},
+        source::{KvSettings, Source, duration_ms, effective_max_versions},
     },
     server::encode_path,
 };
@@ -28,8 +28,8 @@ use std::collections::BTreeSet;
 /// The KV API sets an expiry only as a TTL, so it is off by the write's latency and the clock skew.
 const EXPIRY_TOLERANCE_S: u64 = 10;
 const KV_V2_NOTE: &str = "An overwritten KV v2 secret follows the source, but has its own version numbers, so clients \
-    must not request a version by number. The import destroys none of its versions, but a client's next write destroys \
-    those beyond the source's max_versions.";
+    must not request a version by number. The source's earlier versions are not copied. The import destroys no version, \
+    but a client's next write destroys those beyond the source's max_versions.";
 const KV_V1_NOTE: &str = "An overwritten KV v1 secret does not follow the source: each new value needs --overwrite, \
     and --prune does not delete it.";
 
@@ -224,6 +224,7 @@ impl Overwrite<'_> {
         {
             return Ok(true);
         }
+        self.check_mount_ttl()?;
         let unparsable = |_| ClientError::Invalid("the value is not JSON".to_owned());
         let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
         let options = json!({ "cas": local.versions.current_version });
@@ -251,6 +252,33 @@ impl Overwrite<'_> {
             return Err(ClientError::Invalid(reason.to_owned()));
         }
         Ok(is_same && !self.is_dry_run)
+    }
+
+    /// Fails if the mount's TTL, which caps that of a new version, would expire it before the source's current version.
+    fn check_mount_ttl(&self) -> Result<(), ClientError> {
+        // A dry run has not copied the mount's configuration.
+        let mount = if self.is_dry_run {
+            self.source
+        } else {
+            self.destination
+        };
+        let rules = mount.rules.as_ref();
+        let Some(ttl_ms) = rules.and_then(|rules| duration_ms(&rules.delete_version_after)) else {
+            return Ok(());
+        };
+        let versions = &self.original.versions;
+        let expires_in_time = versions
+            .deletion_time(versions.current_version)
+            .is_some_and(|time| {
+                let remaining_s = time.as_second() - Timestamp::now().as_second();
+                u64::try_from(remaining_s).unwrap_or(0) <= ttl_ms / 1000 + EXPIRY_TOLERANCE_S
+            });
+        if expires_in_time {
+            return Ok(());
+        }
+        let reason = "it is not overwritten, because the mount's delete_version_after would expire the value earlier \
+                      than at the source; write it again at the source, or clear that setting on both servers";
+        Err(ClientError::Invalid(reason.to_owned()))
     }
 
     fn has_same_expiry(&self, local: &SecretState) -> bool {

@@ -96,16 +96,25 @@ impl NamespaceCopy<'_> {
         mount: &str,
         inventory: Inventory,
     ) -> Result<(), ClientError> {
+        let Some(open_log) = self.run.options.open_undelete_log.filter(|_| source.has_versions) else {
+            return self.copy_inventory(source, mount, inventory).await;
+        };
+        let full_mount = full_path(&self.source.path, mount);
+        let records = self
+            .start_undeleting(&mut source, &full_mount, open_log(&full_mount)?)
+            .await?;
+        let result = self.copy_inventory(source, mount, inventory).await;
+        result.and(records.save(None).await)
+    }
+
+    async fn copy_inventory(
+        &mut self,
+        source: Source,
+        mount: &str,
+        inventory: Inventory,
+    ) -> Result<(), ClientError> {
         let options = self.run.options;
         let full_mount = full_path(&self.source.path, mount);
-        if let Some(open_log) = options.open_undelete_log.filter(|_| source.has_versions) {
-            for note in source
-                .copy_deleted(open_log(&full_mount)?, options.is_dry_run)
-                .await?
-            {
-                self.report.note(format!("{full_mount}/{note}"));
-            }
-        }
         let mut destination = Destination::new(self.run.client.clone(), full_mount, options.is_dry_run);
         destination.is_missing = self.is_new_mount(mount) && options.is_dry_run;
         destination.value_bytes_max = options.is_dry_run.then_some(self.ledger.value_bytes_max);
@@ -298,8 +307,15 @@ impl NamespaceCopy<'_> {
         if !matches!(outcome, Outcome::Copied | Outcome::Alike) {
             listing.reported_names.insert(&name);
         }
-        if !only_numbers.is_empty() && self.run.options.open_undelete_log.is_none() {
+        if !only_numbers.is_empty() {
             self.report.note(DELETED_VALUES_NOTE);
+            if self.run.options.open_undelete_log.is_some() {
+                let versions = Vec::from_iter(only_numbers.iter().map(u32::to_string)).join(", ");
+                let label = format!("{} (version {versions})", self.secret_path(mount, &name));
+                let detail = "Conclave has the number without the value, which --undelete cannot add";
+                self.report
+                    .record(Kind::Version, label, Status::NotCopied, detail);
+            }
         }
         let (status, detail) = match outcome {
             Outcome::Copied if is_new => (Status::Created, String::new()),

@@ -408,7 +408,7 @@ pub(crate) fn effective_max_versions(
 }
 
 /// Parses a Go duration. Returns `None` if it is zero or invalid.
-fn duration_ms(text: &str) -> Option<u64> {
+pub(crate) fn duration_ms(text: &str) -> Option<u64> {
     let duration: SignedDuration = text.parse().ok()?;
     u64::try_from(duration.as_millis()).ok().filter(|ms| *ms > 0)
 }

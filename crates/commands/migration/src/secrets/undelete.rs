@@ -28,6 +28,13 @@ pub trait UndeleteLog {
     fn undeleted(&self) -> Result<Vec<(String, Vec<u32>)>, ClientError>;
 }
 
+pub(crate) fn deleted_again_note(secret: &str, versions: &[u32]) -> String {
+    let versions = Vec::from_iter(versions.iter().map(u32::to_string)).join(",");
+    format!(
+        "{secret}: version {versions} may have been left undeleted at the source, and has now been deleted again."
+    )
+}
+
 impl Source {
     /// Enables copying deleted versions, after deleting what an interrupted import left undeleted. Returns a note for
     /// each such secret.
@@ -38,18 +45,20 @@ impl Source {
     ) -> Result<Vec<String>, ClientError> {
         let mut notes = Vec::new();
         for (secret, versions) in log.undeleted()?.into_iter().filter(|_| !is_dry_run) {
-            match self.change("delete", &secret, &versions).await {
-                Ok(()) | Err(ClientError::NotFound(_)) => {}
-                Err(error) => return Err(error),
-            }
+            self.delete_again(&secret, &versions).await?;
             log.after_delete(&secret).map_err(ClientError::Other)?;
-            let versions = Vec::from_iter(versions.iter().map(u32::to_string)).join(",");
-            notes.push(format!(
-                "{secret}: version {versions} was left undeleted at the source, and has now been deleted again."
-            ));
+            notes.push(deleted_again_note(&secret, &versions));
         }
         self.undeletions = Some(log);
         Ok(notes)
+    }
+
+    /// Deletes versions that an interrupted import may have left undeleted.
+    pub(crate) async fn delete_again(&self, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
+        match self.change("delete", secret, versions).await {
+            Err(ClientError::NotFound(_)) => Ok(()),
+            result => result,
+        }
     }
 
     /// Undeletes a version while `read` runs, unless the token may not delete it again.

@@ -451,6 +451,75 @@ async fn an_overwrite_destroys_no_version_at_the_version_limit() {
     );
 }
 
+#[tokio::test]
+async fn a_version_that_was_left_undeleted_is_never_copied_as_readable() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
+    put(vault, "a", "HIDDEN-1").await;
+    vault.delete("kv/data/a").await;
+    let is_undeleted = AtomicBool::new(false);
+    servers.source.intercept(move |request| {
+        is_undeleted.fetch_or(request.path.ends_with("/kv/undelete/a"), SeqCst);
+        let is_denied = is_undeleted.load(SeqCst) && request.path.ends_with("/kv/delete/a");
+        async move { is_denied.then(|| Reply::with(403, json!({"errors": ["denied"]}))) }.boxed()
+    });
+    let directory = |name: &str| servers.cluster.path().join(name).display().to_string();
+    servers
+        .importer()
+        .text(&["--undelete", &directory("lost")], 6)
+        .await;
+    servers.source.intercept(|_| async { None }.boxed());
+    assert_eq!(vault.status("kv/data/a").await, 200);
+
+    let output = servers.importer().output(&[]).await;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && stderr.contains("--undelete DIR"),
+        "{output:?}"
+    );
+    assert_eq!(conclave.status("kv/data/a").await, 404);
+
+    servers.import(&["--undelete", &directory("new")], 0).await;
+    for server in [vault, conclave] {
+        assert_eq!(server.status("kv/data/a").await, 404);
+    }
+    servers.import(&[], 0).await;
+}
+
+#[tokio::test]
+async fn undelete_reports_the_values_that_it_cannot_add() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let vault = &servers.vault.root;
+    put(vault, "a", "HIDDEN-1").await;
+    vault.delete("kv/data/a").await;
+    put(vault, "a", "HIDDEN-2").await;
+    servers.import(&[], 0).await;
+    let directory = servers.cluster.path().join("journal").display().to_string();
+    let report = servers.import(&["--undelete", &directory], 0).await;
+    assert_eq!(report.status("kv/a (version 1)"), "not_copied");
+}
+
+#[tokio::test]
+async fn an_overwrite_that_would_expire_early_writes_nothing() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
+    put(vault, "a", "HIDDEN-1").await;
+    vault
+        .write("kv/config", json!({"delete_version_after": "1h"}))
+        .await;
+    servers.import(&[], 0).await;
+    put(conclave, "a", "HIDDEN-local").await;
+    let report = servers.import(&["--overwrite", "kv/a"], 5).await;
+    assert_eq!(report.status("kv/a"), "rejected");
+    assert_eq!(conclave.read("kv/metadata/a").await["current_version"], 2);
+}
+
 /// A Vault with the KV v2 mount `kv`, and an empty cluster. The import reaches each through a proxy.
 struct Servers {
     cluster: TestCluster,
