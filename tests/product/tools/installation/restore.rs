@@ -178,7 +178,10 @@ fn a_backup_from_before_a_leak_needs_the_old_keys_and_gets_a_warning() {
     fs::write(site.path(keys_file), keys).expect("a file");
     stop_all(&mut site);
     let mut verify = site.command("backup verify old.backup --key");
-    let verified = verify.arg(site.read(keys_file)).output().expect("it runs");
+    let verified = verify
+        .arg(String::from_utf8(site.read(keys_file)).expect("text"))
+        .output()
+        .expect("it runs");
     let stderr = String::from_utf8_lossy(&verified.stderr);
     assert!(verified.status.success(), "{stderr}");
     assert!(stderr.contains("was replaced with --after-leak"), "{stderr}");
