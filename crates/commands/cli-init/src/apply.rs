@@ -98,7 +98,9 @@ impl Apply {
                 advance_removal(&client, name).await
             })
             .await?;
-            lines.push(format!("{name} is no longer a member. Stop it, if it still runs."));
+            lines.push(format!(
+                "{name} is no longer a member. Stop it, if it still runs."
+            ));
         }
         for fingerprint in &cluster.revoking {
             let request = RevokeCertificate {
