@@ -197,7 +197,9 @@ async fn offboarded_people_stay_locked_out_of_a_new_setup() {
         .await;
     let offboarding = fixture.run("user offboard yva@example.org --yes").await;
     assert_contains(&offboarding, "Disable their account at the provider");
-    fixture.run(&format!("{link}/id-yva --yes")).await;
+    // An unused login may be an administrator's, and this fixture's token does not count as another one.
+    let line = format!("{link}/id-yva --yes");
+    fixture.cluster.succeed(&Vec::from_iter(line.split(' ')));
     let claims = json!({"sub": "id-yva", "email": "yva@example.org"});
     assert_ne!(issuer.try_login(&fixture, "auth/oidc", claims).await.status, 200);
     assert_contains(
