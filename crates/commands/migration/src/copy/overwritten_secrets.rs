@@ -18,7 +18,7 @@ use crate::{
     server::encode_path,
 };
 use conclave_client::ClientError;
-use conclave_types::plaintext::Plaintext;
+use conclave_types::{object::Object, plaintext::Plaintext};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
@@ -225,8 +225,9 @@ impl Overwrite<'_> {
             return Ok(true);
         }
         self.check_mount_ttl()?;
-        let unparsable = |_| ClientError::Invalid("the value is not JSON".to_owned());
-        let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
+        // An object with only the field `value` is stored as that field's text.
+        let object = Object::of_value(&value);
+        let data: &RawValue = serde_json::from_str(object.as_str()).expect("an object is JSON");
         let options = json!({ "cas": local.versions.current_version });
         match self.source.has_versions {
             true => {
