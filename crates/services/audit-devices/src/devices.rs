@@ -55,6 +55,9 @@ type OperationFuture<'a, T> = BoxFuture<'a, Result<T, OperationError>>;
 const DEVICES_MAX: usize = 16;
 const PATH_BYTES_MAX: usize = 128;
 const DESCRIPTION_BYTES_MAX: usize = 1024;
+/// How long the disabling of a new device waits for its first writer. That normally takes one round of the job.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
+const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl AuditDevices {
     /// Also creates the metrics. `config_file` is the file from which `config` was read.
@@ -137,6 +140,7 @@ impl AuditDevices {
             self.operations
                 .authorize_audit_read(caller, &subject, self.deadline())
                 .await?;
+            self.wait_for_claim(path).await;
             let remove = |draft: &mut Draft<'_>| -> Result<(), OperationError> {
                 Ok(draft.delete::<Device>(&NamespacePath::root(), path)?)
             };
@@ -145,6 +149,22 @@ impl AuditDevices {
                 .await
         }
         .boxed()
+    }
+
+    /// Only a node that has claimed a device writes its last entries. Nothing here may prevent the disabling.
+    async fn wait_for_claim(&self, path: &str) {
+        let Ok(records) = self.records().await else { return };
+        let Ok(Some(device)) = records.get::<Device>(path) else {
+            return;
+        };
+        let is_unclaimed = |progress: Progress| progress.writer.is_none() && !progress.is_failing;
+        let deadline = Instant::now() + CLAIM_TIMEOUT;
+        while Instant::now() < deadline
+            && !self.is_paused(&device)
+            && self.progress().load(&device).is_ok_and(is_unclaimed)
+        {
+            sleep(CLAIM_POLL_INTERVAL).await;
+        }
     }
 
     /// Lets a device that a restore or recovery has paused continue at its position.

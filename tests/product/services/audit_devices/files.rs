@@ -18,6 +18,19 @@ use std::{
 use tokio::{process::Command, time::timeout};
 
 #[tokio::test]
+async fn a_device_that_is_disabled_immediately_writes_its_entries() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = builder(1, directory.path()).start().await;
+    let root = Vault::root(&cluster);
+    let file = directory.path().join("audit.log");
+    enable_file(&root, "file", &file).await.expect(204);
+    read_numbered(&root, 0..1).await;
+    root.delete("sys/audit/file").await.expect(204);
+    let text = wait_for_text(&file, r#""operation":"delete""#).await;
+    assert!(text.contains("secret/data/n0"), "{text}");
+}
+
+#[tokio::test]
 async fn a_file_device_writes_from_its_enabling_to_its_disabling() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = builder(1, directory.path()).start().await;
