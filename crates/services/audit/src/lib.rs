@@ -140,4 +140,5 @@ pub use repeated_reads::{
 pub use searched_period::{DATE_TOLERANCE_MS, SearchedPeriod};
 pub use signatures::{CheckpointSignatures, NodeSignatures, VerifierKeys};
 pub use tile_path::parse_tile_path;
+pub use vault_paths::READ_COMMANDS;
 pub use verify::{Fault, KeyUseTotals, Report, Verifier, VerifyError, continuation_fault, format_time_ms};

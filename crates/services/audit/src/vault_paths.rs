@@ -19,7 +19,7 @@ const VAULT_COMMANDS: [(&str, &str, &str); 3] = [
     ("seal rotate", "update", "sys/rotate"),
 ];
 /// The details of operator commands that change nothing. Any other is shown as an `update`.
-const READ_COMMANDS: [&str; 13] = [
+pub const READ_COMMANDS: [&str; 13] = [
     "backup locate",
     "certificates list",
     "checklist",

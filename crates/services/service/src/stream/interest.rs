@@ -6,25 +6,12 @@ use super::{
     Filter,
     batch::{Batch, BatchEntry},
 };
+use conclave_audit::READ_COMMANDS;
 use conclave_cluster::{
     command::Precondition,
     model::{Action, LeaseId, OutcomeKind},
     state::StateView,
 };
-
-/// The details of operators' requests that only read. Monitors and consoles repeat these every few seconds.
-const OPERATOR_READS: [&str; 10] = [
-    "audit check",
-    "certificates list",
-    "checklist",
-    "cluster list",
-    "cluster standbys",
-    "cluster stream opened",
-    "cluster versions",
-    "seal list",
-    "seal status",
-    "status",
-];
 
 /// What an entry means for change streams.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -147,7 +134,8 @@ fn topic(record: &BatchEntry) -> Option<Topic<'_>> {
     let detail = details.and_then(|details| details.detail.as_deref());
     // The state machine ensures that the action matches the operation (rule 13).
     match entry.action {
-        Action::Operate if detail.is_some_and(|detail| OPERATOR_READS.contains(&detail)) => None,
+        // Monitors and consoles repeat these every few seconds.
+        Action::Operate if detail.is_some_and(|detail| READ_COMMANDS.contains(&detail)) => None,
         Action::Revoke if details.is_some_and(|details| details.certificate.is_some()) => {
             Some(Topic::Certificates)
         }
