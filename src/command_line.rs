@@ -2,7 +2,10 @@
 
 use crate::server_command::Server;
 use clap::{Parser, Subcommand};
-use conclave_cli::{CliError, output::Format};
+use conclave_cli::{
+    CliError,
+    output::{self, Format},
+};
 use conclave_cli_portable::entry::{self, GlobalOptions, Program};
 use conclave_process::telemetry;
 use std::process::ExitCode;
@@ -33,6 +36,7 @@ conclave_cli_portable::declare_single_commands! {
 impl CommandLine {
     /// Parses this process's arguments and runs the command.
     pub fn run_process() -> ExitCode {
+        output::set_stderr_writer(telemetry::print_stderr);
         let code = entry::run_process::<Self>();
         telemetry::flush_before_exit();
         code

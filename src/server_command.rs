@@ -5,7 +5,7 @@ use crate::{
     reexec::reexec,
 };
 use clap::Args;
-use conclave_cli::{CliError, config::ConfigOptions, output};
+use conclave_cli::{CliError, config::ConfigOptions};
 use conclave_process::telemetry;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::{num::NonZero, thread::available_parallelism, time::Duration};
@@ -34,7 +34,6 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn run(self) -> Result<(), CliError> {
-        output::set_stderr_writer(telemetry::print_stderr);
         if let Some(parent) = self.exit_with_parent {
             exit_with_parent(parent)?;
         }

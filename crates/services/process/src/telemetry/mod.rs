@@ -90,7 +90,8 @@ pub fn print_stderr(line: &str) {
     if IS_INSTALLED.load(Ordering::Acquire) {
         LINES.push(format!("{line}\n").as_bytes());
     } else {
-        eprintln!("{line}");
+        // `eprintln!` would panic on a closed pipe.
+        drop(writeln!(stderr(), "{line}"));
     }
 }
 
