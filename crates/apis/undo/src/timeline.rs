@@ -49,13 +49,16 @@ pub(super) struct ChangeName {
     pub(super) title: Option<String>,
     /// Its title and author in parentheses, if it has any.
     details: String,
-    /// If it has the title of an undo: the ID of the reversed change, or `to TIME`. Any caller can choose that title.
-    pub(super) undone: Option<String>,
 }
 
 impl ChangeName {
+    /// If it has the title of an undo: the ID of the reversed change, or `to TIME`. Any caller can choose that title.
+    pub(super) fn undone(&self) -> Option<&str> {
+        self.title.as_deref()?.strip_prefix("undo ")
+    }
+
     pub(super) fn is_undo(&self) -> bool {
-        self.undone.is_some()
+        self.undone().is_some()
     }
 }
 
@@ -289,16 +292,10 @@ impl Events {
             let page: HistoryPage = reply.parse()?;
             for change in page.changes {
                 let author = change.author.map(|author| format!("by {}", author.name));
-                let undone = change
-                    .title
-                    .as_deref()
-                    .and_then(|title| title.strip_prefix("undo "));
-                let undone = undone.map(str::to_owned);
                 let details = Vec::from_iter(change.title.clone().into_iter().chain(author)).join(" ");
                 let name = Arc::new(ChangeName {
                     id: change.id,
                     title: change.title,
-                    undone,
                     details: if details.is_empty() {
                         details
                     } else {

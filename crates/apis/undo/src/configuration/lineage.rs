@@ -57,7 +57,7 @@ pub(super) fn is_restored(timeline: &Timeline<ConfigurationEvent>) -> bool {
 /// The position of the deleted group that `successor` continues.
 fn find_predecessor(objects: &[Object], successor: &Timeline<ConfigurationEvent>) -> Option<usize> {
     let creation = successor.first();
-    let undone = creation.change.undone.as_deref()?;
+    let undone = creation.change.undone()?;
     let mut namesakes = Vec::new();
     for (position, (timeline, _)) in objects.iter().enumerate() {
         if is_deleted_namesake(timeline, creation) {
