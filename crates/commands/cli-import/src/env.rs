@@ -97,7 +97,9 @@ impl Env {
         let mut resolver = self
             .location
             .resolver(&client, &self.location.resolve(&self.connection)?);
-        let (location, prefix) = resolver.locate(&typed_prefix, NameKind::Prefix).await?;
+        let (location, prefix) = resolver
+            .locate_and_warn(&typed_prefix, NameKind::Prefix, format)
+            .await?;
         let qualifier = typed_prefix.strip_suffix(prefix).unwrap_or_default();
         if !qualifier.is_empty() {
             resolver = resolver.within(&location);

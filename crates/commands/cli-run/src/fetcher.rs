@@ -29,6 +29,7 @@ pub(super) struct Fetcher<'a> {
     location: &'a LocationArgs,
     resolver: Resolver,
     selection: Selection,
+    format: Format,
     fallback: Option<RunFallback>,
     /// Why the secrets are from the fallback file, and its age at the start. `None` once a read has succeeded.
     offline_start: Option<(&'static str, Duration)>,
@@ -40,12 +41,18 @@ pub(super) struct Fetcher<'a> {
 }
 
 impl<'a> Fetcher<'a> {
-    pub(super) fn new(session: Session<'a>, location: &'a LocationArgs, selection: Selection) -> Self {
+    pub(super) fn new(
+        session: Session<'a>,
+        location: &'a LocationArgs,
+        selection: Selection,
+        format: Format,
+    ) -> Self {
         Self {
             resolver: location.resolver(session.client(), &selection.stores.base),
             session,
             location,
             selection,
+            format,
             fallback: None,
             offline_start: None,
             secrets: BTreeMap::new(),
@@ -163,7 +170,10 @@ impl<'a> Fetcher<'a> {
 
     async fn resolve_names(&mut self) -> Result<(), CliError> {
         let names = self.selected_names();
-        self.selection.stores.resolve(&self.resolver, &names).await
+        self.selection
+            .stores
+            .resolve(&self.resolver, &names, self.format)
+            .await
     }
 
     /// Call it once the program's values have been checked. Only usable ones are saved, because nobody can correct a secret

@@ -108,7 +108,7 @@ impl SecretArgs {
             }
             None => None,
         };
-        let mut fetcher = Fetcher::new(session, &access.location, selection);
+        let mut fetcher = Fetcher::new(session, &access.location, selection, format);
         match fallback {
             Some(fallback) => fetcher.start_with(fallback, format).await?,
             None => fetcher.log_in_first().await?,

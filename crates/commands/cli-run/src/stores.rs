@@ -4,6 +4,7 @@
 use crate::{
     CliError,
     location::{NameKind, Resolver},
+    output::Format,
 };
 use conclave_client::{
     Client, ClientError, Omission, PartialValues,
@@ -26,11 +27,12 @@ impl Stores {
         &mut self,
         resolver: &Resolver,
         names: &[(String, NameKind)],
+        format: Format,
     ) -> Result<(), CliError> {
         self.qualified.clear();
         let mut literal_names = Vec::new();
         for (text, kind) in names {
-            let (location, name) = resolver.locate(text, *kind).await?;
+            let (location, name) = resolver.locate_and_warn(text, *kind, format).await?;
             match text.strip_suffix(name).unwrap_or_default() {
                 "" => literal_names.push(text),
                 qualifier => drop(self.qualified.insert(qualifier.to_owned(), location)),

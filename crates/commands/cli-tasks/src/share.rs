@@ -57,6 +57,9 @@ pub struct Share {
     /// The path of the secret's KV mount. Default: the default mount, secret/
     #[arg(long, value_name = "PATH", requires = "secret", value_parser = NonEmptyStringValueParser::new())]
     mount: Option<String>,
+    /// Take the secret's name literally, even if it starts like a mount
+    #[arg(long, requires = "secret")]
+    literal: bool,
     /// Share only this field of the secret
     #[arg(long, value_name = "NAME", requires = "secret")]
     field: Option<String>,
@@ -123,9 +126,9 @@ impl Share {
         let mut secret_scope = None;
         if let Some(text) = &self.secret {
             let base = Location::new(self.scope.namespace()?.as_deref(), self.mount.as_deref());
-            let resolver = Resolver::new(self.scope.connection.client()?, base, false)
+            let resolver = Resolver::new(self.scope.connection.client()?, base, self.literal)
                 .with_explicit_namespace(self.scope.is_explicit());
-            let (location, name) = resolver.locate(text, NameKind::Secret).await?;
+            let (location, name) = resolver.locate_and_warn(text, NameKind::Secret, format).await?;
             if name != text.as_str() {
                 secret_scope = Some(
                     self.scope

@@ -153,6 +153,39 @@ async fn every_command_takes_a_printed_name() {
 }
 
 #[tokio::test]
+async fn a_literal_name_that_hides_a_mount_is_reported() {
+    let (cluster, _) = start().await;
+    let shell = Shell {
+        cluster: &cluster,
+        token: None,
+    };
+    let check = |options: &str, has_warning: bool, value: &str| {
+        for (line, expected) in [
+            ("run OPTIONS --env A={}db -- printenv A", value),
+            ("run OPTIONS --prefix {} -- printenv DB", value),
+            ("export OPTIONS --prefix {}", value),
+            ("import env - OPTIONS --prefix {} --dry-run", "team/kv//NEW"),
+            ("share OPTIONS --secret {}db", "://"),
+        ] {
+            let line = line.replace("OPTIONS ", options);
+            let (output, notice) = shell.run(&line, "team/kv//", "NEW=1", 0);
+            assert!(output.contains(expected), "{line}: {output}");
+            assert_eq!(
+                notice.contains("`--mount team/kv`"),
+                has_warning,
+                "{line}: {notice}"
+            );
+        }
+    };
+    shell.run("put {}", "team/kv//db", "mounted", 0);
+    check("", false, "mounted");
+    shell.run("put {} --literal", "team/kv//db", "literal", 0);
+    check("", true, "literal");
+    check("--literal ", false, "literal");
+    check("--mount team/kv ", false, "mounted");
+}
+
+#[tokio::test]
 async fn a_full_path_is_never_guessed() {
     let (cluster, vault) = start().await;
     let shell = Shell {

@@ -117,6 +117,21 @@ impl Resolver {
         Ok((location, name))
     }
 
+    /// Like [`Self::locate`], but warns if a literal name hides a mount. It is for the commands that took every name literally
+    /// in 0.4, whose scripts must keep working. The warning costs no request.
+    pub async fn locate_and_warn<'t>(
+        &self,
+        text: &'t str,
+        kind: NameKind,
+        format: Format,
+    ) -> Result<(Location, &'t str), CliError> {
+        let (location, name) = self.locate(text, kind).await?;
+        if name == text {
+            self.warn_if_ambiguous(text, format).await;
+        }
+        Ok((location, name))
+    }
+
     /// For a name that [`Self::locate`] took literally: warns if it hides a mount.
     pub async fn warn_if_ambiguous(&self, text: &str, format: Format) {
         if let Ok(Some(ambiguity)) = self.ambiguity(text).await {
