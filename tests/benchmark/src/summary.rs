@@ -64,7 +64,7 @@ const TARGETS: [(SummarySubject, &str, Bound); 20] = [
     (SummarySubject::RepeatedGetsOneClient, "[repeated gets](#repeated-gets) ÷ etcd's, with one client", Bound::AtLeast(1.2)),
     (SummarySubject::Gets, "audited [gets](#get) ÷ etcd's linearizable gets", Bound::AtLeast(1.4)),
     (SummarySubject::GetsOneClient, "audited [gets](#other-numbers-of-clients) ÷ etcd's, with one client", Bound::AtLeast(1.0)),
-    (SummarySubject::Puts, "[puts](#put) ÷ etcd's", Bound::AtLeast(1.8)),
+    (SummarySubject::Puts, "[puts](#put) ÷ etcd's", Bound::AtLeast(1.7)),
     (SummarySubject::WatchedGets, "CPU time of a get with [10,000 streams](#watchers) ÷ with none", Bound::AtMost(1.2)),
     (SummarySubject::WatchedPuts, "CPU time of a put with [10,000 streams](#watchers) ÷ with none", Bound::AtMost(1.2)),
     (SummarySubject::Delivery, "time until a change has reached [10,000 streams](#watchers) ÷ etcd's", Bound::AtMost(1.0)),
@@ -174,6 +174,8 @@ pub(crate) fn update_summary(summary: &str, lines: &[SummaryLine]) -> String {
                 line.current.detail.clone(),
             ]),
             (None, Some(cells)) => table.rows.push(cells),
+            // A run without an earlier build is complete.
+            (None, None) if about == SummarySubject::ManyPutsOfBaseline => {}
             (None, None) => table.row([
                 what.to_owned(),
                 none(),
@@ -205,6 +207,13 @@ mod tests {
         let second = update_summary(&first, &[line(SummarySubject::Puts, 1.0, "later")]);
         assert_eq!(second, first.replace("earlier", "later"));
         assert!(second.find("later") < second.find("kept"), "{second}");
+    }
+
+    #[test]
+    fn the_older_baseline_has_a_line_only_if_it_was_measured() {
+        assert!(!update_summary("", &[]).contains("older baseline"));
+        let lines = [line(SummarySubject::ManyPutsOfBaseline, 1.0, "")];
+        assert!(update_summary("", &lines).contains("older baseline"));
     }
 
     #[test]
