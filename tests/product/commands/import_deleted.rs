@@ -35,19 +35,7 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
     assert!(there.state().undeleted.is_empty());
     there.state().may_delete = true;
 
-    // Kill the import while a version is undeleted.
-    there.state().is_silent = true;
-    let mut killed = there.import(&cluster, &undelete).spawn().expect("it starts");
-    eventually("it is undeleted", TIMEOUT, async || {
-        let is_undeleted = there.state().open.is_some();
-        is_undeleted
-            .then_some(())
-            .ok_or_else(|| "it is deleted".to_owned())
-    })
-    .await;
-    killed.kill().await.expect("the process is still running");
-    there.state().is_silent = false;
-    assert_eq!(there.state().open, Some(1));
+    there.kill_import_while_undeleted(&cluster, &undelete).await;
 
     let moved = import(&undelete).await;
     assert!(moved.status.success(), "{moved:?}");
@@ -97,6 +85,39 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
         assert!(stdout_text(&without).contains("--undelete"), "{without:?}");
     }
     assert_eq!(there.state().undeleted, undeleted);
+}
+
+#[tokio::test]
+async fn a_killed_import_exposes_no_deleted_version_without_its_journal() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let (conclave, source) = (Vault::root(&cluster), MockVault::start().await);
+    let [lost, new] = ["lost", "new"].map(|name| cluster.path().join(name).display().to_string());
+    let import = async |more: &[&str]| -> Output {
+        let output = source.import(&cluster, more).output().await;
+        output.expect("it runs")
+    };
+    source
+        .kill_import_while_undeleted(&cluster, &["--undelete", &lost])
+        .await;
+
+    for more in [&[][..], &["--dry-run"], &["--to", "other"]] {
+        let output = import(more).await;
+        assert_eq!(output.status.code(), Some(5), "{output:?}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains("--undelete DIR"), "{output:?}");
+    }
+    conclave.get("secret/data/a?version=1").await.expect(404);
+
+    // Any directory finishes the clean-up.
+    let output = import(&["--undelete", &new]).await;
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(source.state().open, None);
+    conclave.get("secret/data/a?version=1").await.expect(404);
+    conclave.get("secret/data/a?version=2").await.expect(200);
+
+    // No record is left.
+    let output = import(&[]).await;
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[tokio::test]
@@ -201,6 +222,22 @@ impl MockVault {
 
     fn state(&self) -> MutexGuard<'_, MockState> {
         lock(&self.does)
+    }
+
+    /// Kills an import while version 1 is undeleted.
+    async fn kill_import_while_undeleted(&self, cluster: &TestCluster, more: &[&str]) {
+        self.state().is_silent = true;
+        let mut killed = self.import(cluster, more).spawn().expect("it starts");
+        eventually("it is undeleted", TIMEOUT, async || {
+            let is_undeleted = self.state().open.is_some();
+            is_undeleted
+                .then_some(())
+                .ok_or_else(|| "it is deleted".to_owned())
+        })
+        .await;
+        killed.kill().await.expect("the process is still running");
+        self.state().is_silent = false;
+        assert_eq!(self.state().open, Some(1));
     }
 
     fn import(&self, cluster: &TestCluster, more: &[&str]) -> tokio::process::Command {

@@ -52,8 +52,12 @@ impl<'a> Import<'a> {
     }
 
     pub(super) fn command(&self, options: &[&str]) -> Command {
+        self.command_without_all(&[&["--all"], options].concat())
+    }
+
+    pub(super) fn command_without_all(&self, options: &[&str]) -> Command {
         let mut command = self.cluster.command();
-        command.args(["import", "vault", "--all", "--from", &self.address]);
+        command.args(["import", "vault", "--from", &self.address]);
         command.arg("--from-ca").arg(&self.ca_file);
         command.args(options).env("VAULT_TOKEN", &self.token);
         command.env("NO_PROXY", "127.0.0.1").env("TERM", "xterm");

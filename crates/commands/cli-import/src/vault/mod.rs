@@ -19,7 +19,10 @@ use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::{ClientError, KeyedClient};
 use conclave_migration::{
-    copy::one_mount::{MountImport, MountState, StepReport},
+    copy::{
+        MountUndeletions,
+        one_mount::{MountImport, MountState, StepReport},
+    },
     secrets::{
         destination::{DESTINATION_ONLY_NOTE, Destination},
         destroyed::DestroyedVersions,
@@ -28,7 +31,7 @@ use conclave_migration::{
     },
     server::{Server, full_path},
 };
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use std::{path::PathBuf, rc::Rc};
 use undelete::UndeleteJournal;
 
@@ -130,10 +133,23 @@ impl Vault {
 
         let mut report = Report::new(format, SERVER, self.dry_run);
         let mount = self.mount.trim_matches('/');
-        if let Some(undeletions) = undeletions {
-            for note in source.copy_deleted(Rc::new(undeletions), self.dry_run).await? {
-                report.note(note);
-            }
+        // The journal goes first, so that the source is cleaned up even if the cluster is unavailable.
+        let mut notes = match undeletions {
+            Some(journal) => source.copy_deleted(Rc::new(journal), self.dry_run).await?,
+            None => Vec::new(),
+        };
+        let (address, full_mount) = (&self.address, full_path(&self.namespace, mount));
+        let records = MountUndeletions::start(
+            &mut source,
+            address,
+            &full_mount,
+            &client,
+            self.dry_run,
+            &mut notes,
+        )
+        .await?;
+        for note in notes {
+            report.note(note);
         }
         let import = MountImport {
             source: &source,
@@ -145,7 +161,11 @@ impl Vault {
             is_dry_run: self.dry_run,
             concurrency: self.concurrency,
         };
-        self.copy_mount(&import, report, format).await
+        let copy = self.copy_mount(&import, report, format).boxed_local();
+        match records {
+            Some(records) => records.record_during(copy).await,
+            None => copy.await,
+        }
     }
 
     async fn copy_mount(

@@ -77,11 +77,12 @@ impl Record {
 }
 
 impl Ledger {
+    /// Returns `None` if the cluster is too old to store records.
     pub(super) async fn load(
         server: &Server,
         source_id: String,
         is_dry_run: bool,
-    ) -> Result<Self, ClientError> {
+    ) -> Result<Option<Self>, ClientError> {
         #[derive(Deserialize)]
         struct Page {
             records: BTreeMap<String, Record>,
@@ -92,27 +93,23 @@ impl Ledger {
         let (mut records, mut query) = (BTreeMap::new(), Some(String::new()));
         let mut value_bytes_max = DEFAULT_VALUE_BYTES_MAX;
         while let Some(current) = query {
-            let too_old = || {
-                ClientError::Invalid("this cluster is too old for --all; upgrade all its nodes".to_owned())
+            let Some(page) = server.read::<Page>(&format!("{path}{current}")).await? else {
+                return Ok(None);
             };
-            let page: Page = server
-                .read(&format!("{path}{current}"))
-                .await?
-                .ok_or_else(too_old)?;
             records.extend(page.records);
             value_bytes_max = page.value_bytes_max.unwrap_or(value_bytes_max);
             query = page
                 .next
                 .map(|key| format!("?after={}", utf8_percent_encode(&key, NON_ALPHANUMERIC)));
         }
-        Ok(Self {
+        Ok(Some(Self {
             server: server.clone(),
             path,
             value_bytes_max,
             is_dry_run,
             records,
             dirty_keys: BTreeSet::new(),
-        })
+        }))
     }
 
     /// A second writer, for keys that this one does not change concurrently.
