@@ -24,7 +24,7 @@ impl Recover {
             .location
             .resolver(client, &self.location.resolve(&self.connection)?);
         resolver
-            .locate(self.prefix.as_deref().unwrap_or_default(), NameKind::Prefix)
+            .locate_unambiguous(self.prefix.as_deref().unwrap_or_default(), NameKind::Prefix)
             .await
     }
 
