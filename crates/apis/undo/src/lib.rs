@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `timeline` | reads the events of the objects to undo |
 //! | `selection` | checks the time, mount and name of a return to a time |
+//! | `namespaces` | checks that a namespace is the one of that time |
+//! | `memberships` | lists the memberships that an undo of users or people leaves changed |
 //! | `secrets` | plans and executes the steps for secrets |
 //! | `configuration` | the same for policies, groups, people, roles and settings |
 //!
@@ -15,6 +17,8 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod configuration;
+mod memberships;
+mod namespaces;
 mod secrets;
 mod selection;
 mod timeline;

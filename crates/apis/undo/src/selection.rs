@@ -1,9 +1,6 @@
 //! Checks that the selection of a return to a time means what the caller expects. Otherwise an empty plan would look like success.
 
-use crate::{
-    obstacle,
-    timeline::{configuration_entries, configuration_events},
-};
+use crate::{obstacle, timeline::configuration_events};
 use conclave_proto::{
     history::{ConfigurationFilter, SecretFilter},
     messages::ErrorCode,
@@ -157,7 +154,7 @@ fn directories_of(kind: &str, mount_path: &str, mount_type: &str) -> &'static [&
     }
 }
 
-fn named_filter(namespace: &str, kind: &str, name: &str) -> ConfigurationFilter {
+pub(super) fn named_filter(namespace: &str, kind: &str, name: &str) -> ConfigurationFilter {
     ConfigurationFilter {
         namespace: Some(namespace.to_owned()),
         kind: Some(kind.to_owned()),
@@ -275,78 +272,6 @@ pub(super) async fn check_deleted_mounts(
                 .obstacles
                 .push(obstacle(&format!("mount {}", event.name), reason));
         }
-    }
-    Ok(())
-}
-
-/// Lists an obstacle if the selected namespace or an ancestor was deleted since that time. A filter selects only the present one.
-pub(super) async fn check_namespace(
-    api: &Api,
-    request: &UndoRequest,
-    to_ms: u64,
-    report: &mut UndoReport,
-) -> Result<(), TaskError> {
-    let namespace = match (&request.secrets, &request.configuration) {
-        (Some(filter), _) => filter.location.namespace.as_deref(),
-        (None, Some(filter)) => filter.namespace.as_deref(),
-        (None, None) => None,
-    };
-    let Some(namespace) = Location::new(namespace, None).namespace else {
-        return Ok(());
-    };
-    let mut path = String::new();
-    for name in namespace.split('/') {
-        let filter = named_filter(path.trim_end_matches('/'), "namespace", name);
-        path = format!("{path}{name}/");
-        let entries = configuration_entries(api, filter, to_ms).await?;
-        let has_existed = entries
-            .first()
-            .is_some_and(|entry| entry.event.difference.before.is_some());
-        let last_creation_or_deletion = entries
-            .iter()
-            .rfind(|entry| entry.event.difference.before.is_none() || entry.event.difference.after.is_none());
-        if let Some(entry) = last_creation_or_deletion.filter(|_| has_existed) {
-            // These events have no ID, so nothing proves that a restored namespace is the one of that time.
-            let reason = if entry.change.title.as_deref() == Some("namespace restore") {
-                "it was deleted since that time, and the restored one may be another that had this path. Check its contents, \
-                 and whether `conclave namespace deleted` still lists the path"
-            } else {
-                "it was deleted since that time, and a new one at its path has none of its data. `conclave namespace \
-                 deleted` shows the ID for `conclave namespace restore`, which needs the path to be free"
-            };
-            report
-                .obstacles
-                .push(obstacle(&format!("namespace {path}"), reason));
-            break;
-        }
-    }
-    Ok(())
-}
-
-/// For users and people: warns if any group's members changed since that time, because those are events of the group.
-pub(super) async fn check_memberships(
-    api: &Api,
-    request: &UndoRequest,
-    to_ms: u64,
-    report: &mut UndoReport,
-) -> Result<(), TaskError> {
-    let Some(filter) = request
-        .configuration
-        .as_ref()
-        .filter(|filter| matches!(filter.kind.as_deref(), Some("user" | "person")))
-    else {
-        return Ok(());
-    };
-    let groups = ConfigurationFilter {
-        namespace: filter.namespace.clone(),
-        kind: Some("group".to_owned()),
-        ..ConfigurationFilter::default()
-    };
-    let events = configuration_events(api, groups, to_ms).await?;
-    if events.iter().any(|event| !event.difference.members.is_empty()) {
-        let warning = "members of groups or teams changed since that time, and this selection does not undo that; see \
-                       `conclave history --kind group`";
-        report.warnings.push(warning.to_owned());
     }
     Ok(())
 }

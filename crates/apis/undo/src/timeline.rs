@@ -1,6 +1,6 @@
 //! Reads the events that an undo reverses, and what happened to their objects afterwards.
 
-use super::{obstacle, selection};
+use super::{memberships, namespaces, obstacle, selection};
 use conclave_proto::{
     history::{
         ConfigurationEvent, ConfigurationFilter, HistoryEvent, HistoryGap, HistoryPage, HistoryQuery,
@@ -38,6 +38,8 @@ pub(super) struct Timeline<E>(pub(super) Vec<Entry<E>>);
 pub(super) struct Entry<E> {
     pub(super) event: E,
     pub(super) subject: String,
+    /// See [`HistoryEvent::summary`].
+    pub(super) summary: String,
     pub(super) time_ms: u64,
     pub(super) change: Arc<ChangeName>,
     /// Whether the undo reverses it.
@@ -64,12 +66,12 @@ impl ChangeName {
 
 /// The result of a query, oldest first.
 #[derive(Default)]
-struct Events {
+pub(super) struct Events {
     secrets: Vec<Entry<SecretEvent>>,
-    objects: Vec<Entry<ConfigurationEvent>>,
-    gaps: Vec<HistoryGap>,
+    pub(super) objects: Vec<Entry<ConfigurationEvent>>,
+    pub(super) gaps: Vec<HistoryGap>,
     is_restricted: bool,
-    has_hidden_events: bool,
+    pub(super) has_hidden_events: bool,
     hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -113,11 +115,11 @@ impl Timelines {
                 .push(obstacle("objects that you may not read", reason));
         }
         selected.report_omissions(since_ms, change, report)?;
+        memberships::check(api, request, since_ms, report).await?;
         if let Some(to_ms) = request.to_ms {
-            selection::check_namespace(api, request, to_ms, report).await?;
+            namespaces::check(api, request, &selected.objects, to_ms, report).await?;
             selection::check_mount(api, request, to_ms, report).await?;
             selection::check_deleted_mounts(api, request, to_ms, report).await?;
-            selection::check_memberships(api, request, to_ms, report).await?;
             if starts == [None, None] && report.obstacles.is_empty() {
                 selection::require_past(to_ms)?;
                 selection::check_existence(api, request, to_ms, report).await?;
@@ -258,25 +260,27 @@ pub(super) async fn configuration_events(
     filter: ConfigurationFilter,
     since_ms: u64,
 ) -> Result<Vec<ConfigurationEvent>, TaskError> {
-    let entries = configuration_entries(api, filter, since_ms).await?;
-    Ok(entries.into_iter().map(|entry| entry.event).collect())
-}
-
-/// Like [`configuration_events`], with their changes.
-pub(super) async fn configuration_entries(
-    api: &Api,
-    filter: ConfigurationFilter,
-    since_ms: u64,
-) -> Result<Vec<Entry<ConfigurationEvent>>, TaskError> {
-    let query = HistoryQuery {
-        since_ms: Some(since_ms),
-        configuration: Some(filter),
-        ..HistoryQuery::default()
-    };
-    Ok(Events::read(api, query, None).await?.objects)
+    let events = Events::of_configuration(api, filter, since_ms, None).await?;
+    Ok(events.objects.into_iter().map(|entry| entry.event).collect())
 }
 
 impl Events {
+    /// The matching events at or after this time, of one change or of all.
+    pub(super) async fn of_configuration(
+        api: &Api,
+        filter: ConfigurationFilter,
+        since_ms: u64,
+        change: Option<&str>,
+    ) -> Result<Self, TaskError> {
+        let query = HistoryQuery {
+            change: change.map(str::to_owned),
+            since_ms: Some(since_ms),
+            configuration: Some(filter),
+            ..HistoryQuery::default()
+        };
+        Self::read(api, query, None).await
+    }
+
     /// Without `selected_change`, all events are selected.
     async fn read(
         api: &Api,
@@ -306,6 +310,7 @@ impl Events {
                 for HistoryEvent {
                     time_ms,
                     subject,
+                    summary,
                     secret,
                     configuration,
                     ..
@@ -316,6 +321,7 @@ impl Events {
                         (Some(event), _) => events.secrets.push(Entry {
                             event,
                             subject,
+                            summary,
                             time_ms,
                             change,
                             is_selected,
@@ -323,6 +329,7 @@ impl Events {
                         (None, Some(event)) => events.objects.push(Entry {
                             event,
                             subject,
+                            summary,
                             time_ms,
                             change,
                             is_selected,

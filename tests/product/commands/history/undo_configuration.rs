@@ -468,6 +468,76 @@ async fn a_printed_name_selects_a_person_and_a_recreated_group_is_listed() {
         "undo --to {} --kind user --name mal --yes",
         start_of_last_change(&admin)
     );
-    admin.expect(&undo, 0, &["conclave history --kind group"]);
+    admin.expect(&undo, 1, &["--kind group --name ops`"]);
     admin.expect("user history mal", 0, &["conclave history --kind group"]);
+}
+
+#[tokio::test]
+async fn a_restored_namespace_returns_to_a_time_unless_it_is_a_namesake() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let write = |directory: &str| {
+        let text = format!(r#"path "{directory}/*" {{ capabilities = ["read"] }}"#);
+        admin.succeed_with("policy write web - --namespace team", text);
+    };
+    let delete = || {
+        admin.succeed("namespace delete team --yes");
+        admin.json("namespace deleted")["namespaces"][0]["id"].take()
+    };
+    let restore = |id: &serde_json::Value| {
+        admin.succeed(&format!("namespace restore {}", id.as_str().expect("an ID")));
+    };
+    let undo_since = |time: &str| format!("undo --to {time} --kind policy --namespace team --yes");
+    admin.succeed("namespace create team");
+    write("good");
+    write("bad");
+    let undo = undo_since(&start_of_last_change(&admin));
+    restore(&delete());
+    admin.expect(&undo, 0, &["Changed 1 object"]);
+    admin.expect("policy show web --namespace team", 0, &["good/*"]);
+
+    let original = delete();
+    admin.succeed("namespace create team");
+    let namesake = delete();
+    restore(&original);
+    admin.expect(&undo, 0, &["nothing to undo"]);
+
+    // The namesake was deleted before this time.
+    delete();
+    let later_undo = undo_since(&start_of_last_change(&admin));
+    restore(&original);
+    admin.expect(&later_undo, 0, &["nothing to undo"]);
+
+    delete();
+    restore(&namesake);
+    for undo in [undo, later_undo] {
+        admin.expect(&undo, 1, &["may be another"]);
+    }
+}
+
+#[tokio::test]
+async fn an_undo_of_a_user_fails_until_their_memberships_are_back() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("auth create userpass");
+    for name in ["ada", "bob"] {
+        admin.add_user(name, "");
+    }
+    admin.succeed("group create ops --policy web --member user:ada --member user:bob");
+    let members = || admin.json("api read identity/group/name/ops")["data"]["member_entity_ids"].take();
+    let earlier_members = members();
+    admin.succeed("api write auth/userpass/users/ada token_policies=other");
+    let time = start_of_last_change(&admin);
+    admin.succeed("group update ops --remove-member user:ada");
+    let undo = format!("undo --to {time} --kind user --yes");
+    let remedy = format!("undo --to {time} --kind group --name ops");
+    let advice = format!("`conclave {remedy}`");
+
+    admin.expect(&format!("{undo} --name bob"), 0, &["nothing to undo"]);
+    admin.expect(&format!("{undo} --name ada"), 1, &["Changed 1 object", &advice]);
+    admin.expect(&undo, 1, &["membership of ada", &advice]);
+    assert_ne!(members(), earlier_members);
+    admin.succeed(&format!("{remedy} --yes"));
+    assert_eq!(members(), earlier_members);
+    admin.expect(&undo, 0, &["nothing to undo"]);
 }

@@ -215,7 +215,9 @@ async fn a_selection_that_cannot_match_is_no_success() {
             1,
             "conclave namespace restore",
         ),
-        ("--kind policy --namespace restored", 1, "may be another"),
+        ("--kind policy --namespace restored", 0, "nothing to undo since"),
+        ("--kind namespace --name restored", 0, "nothing to undo since"),
+        ("--kind namespace --name replaced", 1, "none of its data"),
         ("--prefix gone//", 1, "conclave mount deleted"),
         ("--mount team", 1, "conclave mount restore kv_"),
     ] {

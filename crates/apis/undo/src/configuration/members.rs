@@ -6,7 +6,7 @@ use conclave_tasks::{Api, ENDS_FIELD, TaskError, api::strings, digest_of, permis
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const ENTITIES: &str = "member_entity_ids";
+pub(crate) const ENTITIES: &str = "member_entity_ids";
 pub(super) const GROUPS: &str = "member_group_ids";
 pub(super) const LISTS: [&str; 2] = [ENTITIES, GROUPS];
 

@@ -27,6 +27,7 @@ mod setups;
 pub(super) use access::access_changes;
 pub(super) use execution::execute;
 pub(super) use lineage::join_restored_groups;
+pub(super) use members::ENTITIES;
 pub(super) use order::order_writes;
 
 use super::{
