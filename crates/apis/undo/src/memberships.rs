@@ -13,7 +13,7 @@ use conclave_proto::{
     tasks::undo::{UndoReport, UndoRequest},
 };
 use conclave_tasks::{Api, TaskError, permissions::unless_denied};
-use conclave_types::time::format_time_ms;
+use conclave_types::{shell::shell_word, time::format_time_ms};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,8 +95,9 @@ pub(super) async fn check(
         let mut command = match change {
             Some(change) => format!("conclave undo {change} --kind group"),
             None => format!(
-                "conclave undo --to {} --kind group --name {group}",
-                format_time_ms(since_ms)
+                "conclave undo --to {} --kind group --name {}",
+                format_time_ms(since_ms),
+                shell_word(group)
             ),
         };
         let first = groups.objects.iter().find(|entry| entry.event.name == group);
@@ -104,7 +105,7 @@ pub(super) async fn check(
             command.push_str(" --delete-new");
         }
         if !namespace.is_empty() {
-            command = format!("{command} --namespace {namespace}");
+            command = format!("{command} --namespace {}", shell_word(namespace));
         }
         let members = match members.len() - 1 {
             0 => members[0].to_owned(),
