@@ -123,7 +123,12 @@ async fn disable_auth_method(call: Call, path: PathParameter) -> Result<ApiRespo
 
 impl MountTable {
     async fn list(self, call: &Call) -> Result<ApiResponse, VaultError> {
-        let mounts = audited_list(call, "what is mounted").await?;
+        call.audit_lookup("what is mounted").await?;
+        let (namespace, deadline) = (&call.address.namespace, call.deadline());
+        let mounts = match self {
+            Self::Secrets => call.app.mounts.all(namespace, deadline).await?,
+            Self::Auth => call.app.mounts.auth_mounts(namespace, deadline).await?,
+        };
         let mut views = Map::new();
         for located_mount in mounts {
             let is_login = located_mount.path.starts_with(Self::Auth.prefix());
@@ -141,10 +146,9 @@ impl MountTable {
     async fn read(self, call: &Call, raw_path: &str) -> Result<ApiResponse, VaultError> {
         let tune_path = raw_path.trim_end_matches('/').strip_suffix(TUNE);
         let path = self.path(tune_path.unwrap_or(raw_path));
-        let mounts = audited_list(call, &format!("mount {path}")).await?;
-        let located_mount = mounts
-            .into_iter()
-            .find(|located_mount| located_mount.path == path);
+        call.audit_lookup(&format!("mount {path}")).await?;
+        let (mounts, namespace) = (&call.app.mounts, &call.address.namespace);
+        let located_mount = mounts.at_path(namespace, &path, call.deadline()).await?;
         match (located_mount, tune_path) {
             (Some(located_mount), None) => Ok(envelope::ok_flattened(
                 &call.caller,

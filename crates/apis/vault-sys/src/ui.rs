@@ -27,7 +27,13 @@ pub(super) async fn mounts(call: PublicCall) -> Result<ApiResponse, VaultError> 
     } = call;
     let mut secret_mounts = Map::new();
     let mut auth_mounts = Map::new();
-    for located_mount in app.mounts.all(&address.namespace, app.deadline()).await? {
+    let (namespace, deadline) = (&address.namespace, app.deadline());
+    let candidates = if bearer.is_some() {
+        app.mounts.all(namespace, deadline).await?
+    } else {
+        app.mounts.public_mounts(namespace, deadline).await?
+    };
+    for located_mount in candidates {
         let is_public = located_mount.mount.config.listing_visibility == "unauth";
         let view = match &bearer {
             Some(bearer) if is_public || bearer.has_capability_below(&located_mount.path) => {

@@ -206,6 +206,34 @@ impl Mounts {
         Ok(table.mounts().cloned().collect())
     }
 
+    /// The mount at exactly this path, which has a trailing slash, from this node's applied state.
+    pub async fn at_path(
+        &self,
+        namespace: &Namespace,
+        path: &str,
+        deadline: Instant,
+    ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
+        Ok(self.table(namespace, deadline).await?.mount(path).cloned())
+    }
+
+    /// The mounts of a namespace below `auth/` in path order, from this node's applied state.
+    pub async fn auth_mounts(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        Ok(self.table(namespace, deadline).await?.with_prefix("auth/"))
+    }
+
+    /// The mounts of a namespace that callers without a token may list, in path order, from this node's applied state.
+    pub async fn public_mounts(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        Ok(self.table(namespace, deadline).await?.public().to_vec())
+    }
+
     /// All mounts of a namespace by accessor, from this node's applied state. The map is shared, not copied.
     pub async fn by_accessor(
         &self,

@@ -26,6 +26,7 @@ struct MountMaps {
     by_path: BTreeMap<String, Arc<LocatedMount>>,
     by_accessor: OnceLock<Arc<HashMap<String, Arc<LocatedMount>>>>,
     by_type: OnceLock<Vec<MountsOfType>>,
+    public: OnceLock<Vec<Arc<LocatedMount>>>,
 }
 
 /// The mounts of one type, in path order.
@@ -159,6 +160,24 @@ impl MountTable {
         self.mounts.by_path.values()
     }
 
+    /// The mounts whose path starts with `prefix`, in path order. It does not visit the others.
+    pub(super) fn with_prefix(&self, prefix: &str) -> Vec<Arc<LocatedMount>> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        let entries = self.mounts.by_path.range::<str, _>(from);
+        let matches = entries.take_while(|(path, _)| path.starts_with(prefix));
+        matches.map(|(_, located_mount)| located_mount.clone()).collect()
+    }
+
+    /// The mounts with `listing_visibility=unauth`, in path order.
+    pub(super) fn public(&self) -> &[Arc<LocatedMount>] {
+        self.mounts.public.get_or_init(|| {
+            self.mounts()
+                .filter(|located_mount| located_mount.mount.config.listing_visibility == "unauth")
+                .cloned()
+                .collect()
+        })
+    }
+
     /// All mounts by accessor.
     pub(super) fn by_accessor(&self) -> &Arc<HashMap<String, Arc<LocatedMount>>> {
         self.mounts.by_accessor.get_or_init(|| {
@@ -205,10 +224,14 @@ mod tests {
                 _ if path.ends_with("v1/") => Engine::KvV1,
                 _ => Engine::KvV2,
             };
+            let mut mount = Mount::new(engine);
+            if path.contains("public") {
+                mount.config.listing_visibility = "unauth".to_owned();
+            }
             let mounted = LocatedMount {
                 namespace: Namespace::root(),
                 path: (*path).to_owned(),
-                mount: Mount::new(engine).into(),
+                mount: mount.into(),
             };
             ((*path).to_owned(), Arc::new(mounted))
         };
@@ -235,6 +258,24 @@ mod tests {
         assert_eq!(paths, ["a/", "b-v1/", "c/", "d-v1/", "e/"]);
         assert_eq!(calls.get(), 3);
         assert!(table.of_type(|engine| engine == Engine::Cert).is_empty());
+    }
+
+    #[test]
+    fn a_search_by_prefix_excludes_neighboring_paths() {
+        let table = table(&["a/", "auth-x/", "auth/a/b/", "auth/approle/", "auth0/", "z/"]);
+        let mounts = table.with_prefix("auth/");
+        let paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
+        assert_eq!(paths, ["auth/a/b/", "auth/approle/"]);
+        assert!(table.with_prefix("b/").is_empty());
+    }
+
+    #[test]
+    fn the_list_of_public_mounts_is_built_once() {
+        let table = table(&["a/", "auth/approle/", "auth/public/", "public/"]);
+        let mounts = table.public();
+        let paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
+        assert_eq!(paths, ["auth/public/", "public/"]);
+        assert!(std::ptr::eq(mounts, table.public()));
     }
 
     #[test]

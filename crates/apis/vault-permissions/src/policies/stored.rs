@@ -166,8 +166,15 @@ pub(crate) fn effective(
 
 /// The sorted names of all policies that can be assigned, except `root`.
 pub fn names(records: &Records, now_ms: u64) -> Vec<String> {
-    let mut names = records.names::<StoredPolicy>();
-    names.retain(|name| !matches!(find(records, name, now_ms), Ok(None)));
+    let mut names = Vec::new();
+    for (name, stored_policy) in records.all::<StoredPolicy>() {
+        // A corrupt policy is listed, so that an operator can find it.
+        let in_effect = stored_policy.map(|stored_policy| effective(Some(stored_policy), name, now_ms));
+        if !matches!(in_effect, Ok(None)) {
+            names.push(name.to_owned());
+        }
+    }
+    names.sort_unstable();
     if let Err(index) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT)) {
         names.insert(index, DEFAULT.to_owned());
     }

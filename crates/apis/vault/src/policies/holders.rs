@@ -81,11 +81,10 @@ impl HolderSearch<'_> {
         for located_mount in call
             .app
             .mounts
-            .all(&call.address.namespace, call.deadline())
+            .auth_mounts(&call.address.namespace, call.deadline())
             .await?
         {
-            let is_visible = sees_all_mounts || call.bearer.has_capability_below(&located_mount.path);
-            if is_visible && located_mount.path.starts_with("auth/") {
+            if sees_all_mounts || call.bearer.has_capability_below(&located_mount.path) {
                 self.search_roles(&located_mount).await?;
             }
         }
