@@ -247,10 +247,8 @@ async fn scope_path(call: &Call, scope: &Scope) -> Result<Option<String>, Operat
     let Some(accessor) = &scope.mount else {
         return Ok(Some(namespace.path_of("")));
     };
-    let located_mounts = mounts.all(&namespace, deadline).await?;
-    let located_mount = located_mounts
-        .iter()
-        .find(|located_mount| located_mount.mount.accessor == *accessor);
+    let mounts_by_accessor = mounts.by_accessor(&namespace, deadline).await?;
+    let located_mount = mounts_by_accessor.get(accessor);
     Ok(
         located_mount
             .map(|located_mount| namespace.path_of(&format!("{}{}", located_mount.path, scope.path))),

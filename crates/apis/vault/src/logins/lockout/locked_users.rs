@@ -66,21 +66,14 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
         .leases
         .record_listing::<Failures>(&call.caller, deadline)
         .await?;
-    let located_mounts = call.app.mounts.all(&call.address.namespace, deadline).await?;
-    let settings_by_accessor: BTreeMap<&str, LockoutSettings> = located_mounts
-        .iter()
-        .map(|located_mount| {
-            (
-                &*located_mount.mount.accessor,
-                LockoutSettings::effective(&located_mount.mount),
-            )
-        })
-        .collect();
+    let namespace = &call.address.namespace;
+    let mounts_by_accessor = call.app.mounts.by_accessor(namespace, deadline).await?;
     let mut locked_out: Vec<Arc<str>> = Vec::new();
     let take = |failures: Lease<Failures>| {
         let accessor = failures.handle.split('/').next().unwrap_or_default();
-        let settings = settings_by_accessor.get(accessor);
-        if settings.is_some_and(|settings| failures.content.is_locked_out(*settings, failures.seen_ms)) {
+        let located_mount = mounts_by_accessor.get(accessor);
+        let settings = located_mount.map(|located_mount| LockoutSettings::effective(&located_mount.mount));
+        if settings.is_some_and(|settings| failures.content.is_locked_out(settings, failures.seen_ms)) {
             locked_out.push(failures.handle);
         }
         match locked_out.len() < LISTED_MAX {
@@ -111,7 +104,6 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
         .collect();
     mounts.sort_by_key(|mount| std::cmp::Reverse(mount.counts));
     let total = mounts.iter().map(|mount| mount.counts).sum();
-    let namespace = &call.address.namespace;
     let namespaces = [Namespace {
         namespace_id: namespace.id(),
         namespace_path: match namespace.path.as_str() {
