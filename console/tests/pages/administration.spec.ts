@@ -229,6 +229,45 @@ test("a mount counts repeated reads, and their entries can be read and verified"
   }
 });
 
+test("among 10,000 mounts, each offers only the permitted actions", async ({ page, cluster }) => {
+  const { token } = await cluster.createToken('path "sys/mounts/many-9999/tune" { capabilities = ["update"] }');
+  const kv = (await cluster.send("/conclave/v1/mounts/list", {})).body.mounts.find(
+    (mount: { is_default: boolean }) => mount.is_default,
+  );
+  const mounts = Array.from({ length: 10_000 }, (_, index) => ({
+    ...kv,
+    path: `many-${index}/`,
+    accessor: `kv_${index}`,
+    is_default: false,
+  }));
+  await page.route("**/mounts/list", (route) => route.fulfill({ json: { mounts } }));
+  await logIn(page, cluster, { token }, "/access/mounts");
+  await page.getByLabel("Filter mounts").fill("many-9999");
+  await page.getByRole("button", { name: "Actions for many-9999" }).click();
+  await expect(page.getByRole("menuitem", { name: "Edit" })).toBeVisible();
+  await expect(page.getByRole("menuitem", { name: "Remove" })).toHaveCount(0);
+});
+
+test("a group names its members and suggests people beyond the first 10,000", async ({ page, cluster, namespace }) => {
+  await cluster.vault(`${namespace}/identity/entity`, { name: "zoe" });
+  const { id } = await read(cluster, `${namespace}/identity/entity/name/zoe`);
+  await cluster.vault(`${namespace}/identity/group`, { name: "large", member_entity_ids: [id] });
+  const group = await read(cluster, `${namespace}/identity/group/name/large`);
+  let pageCount = 0;
+  await page.route("**/tasks/people/list", (route) => {
+    pageCount++;
+    const start = Number(route.request().postDataJSON().after ?? 0);
+    const items = Array.from({ length: 1000 }, (_, index) => ({ id: `${start + index}`, name: `p${start + index}` }));
+    return route.fulfill({ json: { items, next: start < 10_000 ? `${start + 1000}` : null } });
+  });
+  await logIn(page, cluster, "root", `/access/groups?namespace=${namespace}&group=${group.id}`);
+  await expect(page.getByText(`zoe (${id})`)).toBeVisible();
+  expect(pageCount).toBe(1);
+  await click(page, "Edit");
+  await page.getByPlaceholder("Find a person").fill("p10999");
+  await expect(page.getByRole("button", { name: "Add p10999" })).toBeVisible();
+});
+
 test("mounts and namespaces are created, tuned and removed", async ({ page, cluster, namespace }) => {
   await logIn(page, cluster, "root", "/access/mounts");
   await expect(page.getByRole("row", { name: "Default" })).toContainText("and conclave get read too");

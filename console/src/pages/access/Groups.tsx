@@ -4,6 +4,7 @@ import { Link, Pencil, Plus, Trash2, Users } from "lucide";
 import { vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
 import { authTraits, useMounts } from "../../api/mounts";
+import { useSession } from "../../api/session";
 import {
   Async,
   Button,
@@ -19,7 +20,7 @@ import {
   toast,
 } from "../../components";
 import { formatNumber, formatTime, plural } from "../../lib/format";
-import { type Resource, useResource } from "../../lib/hooks";
+import { useResource } from "../../lib/hooks";
 import { hrefWithQuery, setQuery, useRoute } from "../../lib/router";
 import { HistoryButton, objectHistoryHref } from "../history/links";
 import { GainsAndLosses, previewChange } from "../tasks/effective";
@@ -36,7 +37,7 @@ import {
 } from "./SettingsDialog";
 import { operand, useCapabilities, useScope } from "./scope";
 import { type Option, type Settings, toOptions } from "./settings";
-import { entityOptions } from "./suggestions";
+import { entityNames, entityOptions } from "./suggestions";
 
 const [GROUPS, ALIASES] = ["identity/group/id", "identity/group-alias"];
 const MEMBERS_SHOWN_MAX = 50;
@@ -89,12 +90,6 @@ async function confirmAccess(namespace: string, stored: Group | undefined, body:
     message,
     confirmLabel: "Change access",
   });
-}
-
-/** Without the people's names, members are shown and entered by ID. */
-function useEntities(): Resource<Option[]> {
-  const { namespace } = useScope();
-  return useResource((signal) => entityOptions(namespace, signal), []);
 }
 
 export function Groups() {
@@ -173,28 +168,32 @@ interface GroupProps {
 function OpenGroup({ id, groups, onChanged }: GroupProps) {
   const { namespace } = useScope();
   const form = useOpenForm();
-  const entities = useEntities();
+  const { caller } = useSession();
+  const isEditing = form === "group" || !id;
+  // Only the form needs everyone. Without the people's names, members are shown and entered by ID.
+  const entities = useResource(async (signal) => (isEditing ? entityOptions(namespace, signal) : []), [isEditing]);
   const group = useResource(async (signal) => {
     const stored = id ? await readSettings<Group>(`${GROUPS}/${id}`, namespace, signal) : undefined;
     if (id && !stored) throw new Error("this group does not exist");
-    return { stored };
+    const shownIds = stored?.member_entity_ids?.slice(0, MEMBERS_SHOWN_MAX) ?? [];
+    return { stored, members: await entityNames(shownIds, { caller, namespace, signal }) };
   }, []);
   function changed() {
     group.reload();
     onChanged();
   }
-  if (!group.data || !entities.data) {
+  if (!group.data || (isEditing && !entities.data)) {
     return (
       <Dialog title="Group" size={form ? "medium" : "drawer"} onClose={() => setQuery({ group: false, form: false })}>
         <Async<unknown> resource={group.data ? entities : group}>{() => null}</Async>
       </Dialog>
     );
   }
-  const shared = { id, groups, entities: entities.data, onChanged: changed };
-  const { stored } = group.data;
-  if (form === "group" || !stored) return <GroupDialog {...shared} group={stored} />;
+  const shared = { id, groups, onChanged: changed };
+  const { stored, members } = group.data;
+  if (isEditing || !stored) return <GroupDialog {...shared} group={stored} entities={entities.data ?? []} />;
   if (form === "alias") return <AliasDialog {...shared} group={stored} />;
-  return <GroupDrawer {...shared} group={stored} onChanged={onChanged} />;
+  return <GroupDrawer {...shared} group={stored} entities={members} onChanged={onChanged} />;
 }
 
 function GroupDialog({ id, group, groups, entities, onChanged }: GroupProps & { group?: Group; entities: Option[] }) {

@@ -38,7 +38,7 @@ import { trimSlashes } from "../../lib/vaultLinks";
 import { historyItem, objectHistoryHref } from "../history/links";
 import { directoryHref, engineHref } from "../secrets/paths";
 import { SplitBanner } from "../secrets/SplitBanner";
-import { Expiry, RowName } from "./parts";
+import { Expiry, RowName, useRowFilter } from "./parts";
 import { creationRoute } from "./requests";
 import { formHref, readSettings, SettingsDialog, useOpenForm, writeSettings } from "./SettingsDialog";
 import { operand, useCapabilities, useScope } from "./scope";
@@ -52,6 +52,8 @@ function Description({ mount: { description, is_default } }: { mount: Mount }) {
 
 /** A path that stands for any mount, when asking whether the user may create one. */
 const ANY_MOUNT = "sys/mounts/*";
+/** A longer table renders only the rows in view, with one line each. */
+const UNWINDOWED_ROWS_MAX = 200;
 
 /** The badge of a mount. Each kind that has one also has a section, to which `engineHref` leads. */
 const ENGINE_LABELS: Record<EngineKind, string | null> = {
@@ -108,6 +110,7 @@ export function Mounts() {
   const { can_operate } = useSession().caller;
   const [chosen, form] = [useRoute().query.get("mount"), useOpenForm()];
   const all = useMounts();
+  const filter = useRowFilter("Filter mounts");
   const mounts = all.filter(
     (mount) => mount.namespace === namespace && !isAuthMethod(mount) && !engineTraits(mount)?.is_built_in,
   );
@@ -159,11 +162,14 @@ export function Mounts() {
         title="Mounts"
         description="Each KV mount is a separate tree of secrets, with its own rules for versions. Other kinds of mounts are created in their own sections."
         actions={
-          can?.(ANY_MOUNT, "update") && (
-            <Button variant="primary" icon={Plus} href={formHref("mount")}>
-              New mount
-            </Button>
-          )
+          <>
+            {filter.input}
+            {can?.(ANY_MOUNT, "update") && (
+              <Button variant="primary" icon={Plus} href={formHref("mount")}>
+                New mount
+              </Button>
+            )}
+          </>
         }
         footer={<Cli command={scope.command("mount list")} />}
       >
@@ -201,10 +207,11 @@ export function Mounts() {
             },
             { header: "", width: "56px", align: "right", cell: menu },
           ]}
-          rows={mounts}
+          rows={mounts.filter(({ path, description }) => filter.matches(path, description))}
           rowKey={({ accessor }) => accessor}
           rowHref={(mount) => engineHref(mountPath(mount), [mount]) ?? directoryHref(mountPath(mount))}
-          empty={<EmptyState icon={Database} title="No mounts" />}
+          windowed={mounts.length > UNWINDOWED_ROWS_MAX}
+          empty={filter.noMatches || <EmptyState icon={Database} title="No mounts" />}
         />
       </Card>
       {can_operate && <RemovedMounts mountCount={all.length} />}

@@ -3,9 +3,13 @@
 import { vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
 import { type Caller, useSession } from "../../api/session";
+import { mapConcurrently } from "../../lib/concurrency";
 import { useResource } from "../../lib/hooks";
 import { href, type QueryValues, useRoute } from "../../lib/router";
 import { type Argument, command, option } from "../../lib/shell";
+
+/** A node accepts 4,096 paths in a request. Half as many leave room for long paths in the body. */
+const PATHS_PER_REQUEST = 2048;
 
 /** A name as the last operand of a command. One that starts with a hyphen would be taken for an option. */
 export const operand = (name: string): Argument => (name.startsWith("-") ? ["--", name] : name);
@@ -32,18 +36,23 @@ export function useScope(): Scope {
   };
 }
 
-/** The caller's capabilities on paths in a namespace, by path. The request is not audited. */
+/** The caller's capabilities on paths in a namespace, by path. The requests are not audited. */
 export async function ownCapabilities(caller: Caller, namespace: string, paths: string[], signal?: AbortSignal) {
   // The default policy allows this route only in the token's own namespace, so the paths are made relative to that.
   const own = ownNamespace(caller);
   const prefix = namespace === own ? "" : `${namespace.slice(own ? own.length + 1 : 0)}/`;
-  const body = { paths: paths.map((path) => prefix + path) };
-  const { data } = await vault<{ data: Record<string, string[]> }>("sys/capabilities-self", {
-    body,
-    namespace: own,
-    signal,
+  const batches = Array.from({ length: Math.ceil(paths.length / PATHS_PER_REQUEST) }, (_, index) =>
+    paths.slice(index * PATHS_PER_REQUEST, (index + 1) * PATHS_PER_REQUEST),
+  );
+  const entries = await mapConcurrently(batches, async (batch) => {
+    const { data } = await vault<{ data: Record<string, string[]> }>("sys/capabilities-self", {
+      body: { paths: batch.map((path) => prefix + path) },
+      namespace: own,
+      signal,
+    });
+    return batch.map((path): [string, string[]] => [path, data[prefix + path] ?? []]);
   });
-  return new Map(paths.map((path) => [path, data[prefix + path] ?? []]));
+  return new Map(entries.flat());
 }
 
 export const includesCapability = (capabilities: string[] | undefined, capability: string): boolean =>

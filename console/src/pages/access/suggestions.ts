@@ -3,11 +3,16 @@
 import { encodePath, vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
 import type { Caller } from "../../api/session";
-import { loadItems } from "../../api/tasks";
+import { type ListPage, task } from "../../api/tasks";
+import { mapConcurrently } from "../../lib/concurrency";
 import { includesCapability, ownCapabilities } from "./scope";
 import type { Option, Settings } from "./settings";
 
-const PEOPLE_MAX = 5000;
+interface Entity {
+  id: string;
+  name: string;
+  is_application?: boolean;
+}
 
 export interface Lookup {
   caller: Caller;
@@ -45,12 +50,48 @@ export async function policyOptions(lookup: Lookup): Promise<Option[]> {
   return options.filter(({ value }) => !["default", "response-wrapping", "root"].includes(value));
 }
 
-/** The people who have an entity, by their readable names. */
-export async function entityOptions(namespace: string, signal: AbortSignal): Promise<Option[]> {
-  const listing = loadItems<{ id: string; name: string }>("people/list", namespace, {}, PEOPLE_MAX, signal);
-  const people = (await listing.catch(() => undefined))?.items.filter(({ id }) => !id.includes("/")) ?? [];
+/** A page of the people who have an entity. The users without one come last, so the list ends at the first of them. */
+async function entityPage(namespace: string, after: string | null, signal: AbortSignal): Promise<ListPage<Entity>> {
+  const page = await task<ListPage<Entity>>("people/list", namespace, { after }, signal);
+  const items = page.items.filter(({ id }) => !id.includes("/"));
+  return { items, next: items.length < page.items.length ? null : page.next };
+}
+
+/** Names are not unique, and their owners may be able to choose them. Only a name known to be unique omits the ID. */
+function toEntityOptions(people: Entity[], isEveryone: boolean): Option[] {
   const counts = new Map<string, number>();
   for (const { name } of people) counts.set(name, (counts.get(name) ?? 0) + 1);
-  // Names are not unique, and their owners may be able to choose them.
-  return people.map(({ id, name }) => ({ value: id, label: counts.get(name) === 1 ? name : `${name} (${id})` }));
+  return people.map(({ id, name }) => ({
+    value: id,
+    label: isEveryone && counts.get(name) === 1 ? name : `${name} (${id})`,
+  }));
+}
+
+/** All people who have an entity, by their readable names. Empty if they cannot be listed. */
+export async function entityOptions(namespace: string, signal: AbortSignal): Promise<Option[]> {
+  const people: Entity[] = [];
+  let after: string | null = null;
+  do {
+    const page: ListPage<Entity> | undefined = await entityPage(namespace, after, signal).catch(() => undefined);
+    if (!page) return [];
+    people.push(...page.items);
+    after = page.next;
+  } while (after);
+  return toEntityOptions(people, true);
+}
+
+/** The readable names of a few entities. It lists one page of people, and reads the rest individually. */
+export async function entityNames(ids: string[], { caller, namespace, signal }: Lookup): Promise<Option[]> {
+  const page = ids.length > 0 && (await entityPage(namespace, null, signal).catch(() => undefined));
+  if (!page) return [];
+  if (!page.next) return toEntityOptions(page.items, true);
+  const pathOf = (id: string) => `identity/entity/id/${id}`;
+  const unlisted = ids.filter((id) => !page.items.some((person) => person.id === id));
+  const capabilities = await ownCapabilities(caller, namespace, unlisted.map(pathOf), signal).catch(() => undefined);
+  const readable = unlisted.filter((id) => includesCapability(capabilities?.get(pathOf(id)), "read"));
+  const pages = await mapConcurrently(readable, (person) =>
+    task<ListPage<Entity>>("people/find", namespace, { person }, signal).catch(() => undefined),
+  );
+  const others = pages.flatMap((other) => other?.items ?? []).filter((entity) => !entity.is_application);
+  return toEntityOptions([...page.items, ...others], false);
 }

@@ -163,7 +163,8 @@ export function AccessRows({ rows, onRows, isRequired, namesSecrets }: AccessRow
   const paths = [...useKvPaths(), ...(namesSecrets ? [] : issuers.keys())];
   const { namespace } = useTaskScope();
   const pathOf = (mount: Mount) => pathWithin(mount, namespace) ?? "";
-  const offered = useMounts().filter((mount) => paths.includes(pathOf(mount)));
+  const offeredPaths = new Set(paths);
+  const offered = useMounts().filter((mount) => offeredPaths.has(pathOf(mount)));
   function withTyped(row: Access, typed: string): Access {
     const printed = splitPrinted(typed, offered);
     return printed ? { ...row, mount: pathOf(printed.mount), prefix: printed.name } : { ...row, prefix: typed };
