@@ -161,9 +161,9 @@ async function offboardedAt({ kind, namespace, path }: Mount): Promise<string> {
   // Their credentials are deleted with them.
   if (kind === "userpass" || kind === "approle") return "";
   const signal = AbortSignal.timeout(10_000);
-  const list = await loadItems<Person>("people/list", namespace, {}, Infinity, signal).catch(() => undefined);
+  const list = await loadItems<Person>("people/disabled", namespace, {}, Infinity, signal).catch(() => undefined);
   const names = (list?.items ?? [])
-    .filter((person) => person.is_disabled && person.logins.some((login) => login.mount === path))
+    .filter((person) => person.logins.some((login) => login.mount === path))
     .map((person) => person.name);
   if (!list || list.unknown.length > 0) names.push("not everyone could be listed");
   return names.join(", ");

@@ -13,7 +13,6 @@ import { includesCapability, ownCapabilities } from "../access/scope";
 import type { Offboarding } from "../people/OffboardPage";
 import { type ExposureRow, toChecklist } from "../reports/checklist";
 
-const PEOPLE_MAX = 5000;
 const [REPORTS_PER_VISIT, REPORTS_ON_REQUEST] = [3, 25];
 /** How long a count is reused. Even a finished checklist can open again, after a rollback or a second offboarding. */
 const VALID_MS = 15 * 60_000;
@@ -30,7 +29,6 @@ interface Count {
 interface Person {
   id: string;
   name: string;
-  is_disabled: boolean;
   certificate_principals?: string[];
 }
 
@@ -107,10 +105,9 @@ async function listOffboarded(
   if (!includesCapability(capabilities.get(path), "list")) {
     return { offboarded: [], unknown: "You may not list people, so it is unknown who is offboarded" };
   }
-  const { items, next, unknown } = await loadItems<Person>("people/list", "", {}, PEOPLE_MAX, signal);
-  const offboarded = items.filter(({ is_disabled }) => is_disabled);
+  const { items: offboarded, unknown } = await loadItems<Person>("people/disabled", "", {}, Infinity, signal);
   const canOffboard = includesCapability(capabilities.get(`${path}*`), "update");
-  return { offboarded, canOffboard, unknown: next ? "There are too many people to check them all" : unknown[0] };
+  return { offboarded, canOffboard, unknown: unknown[0] };
 }
 
 function storeCounts(counts: Map<string, Count>): void {

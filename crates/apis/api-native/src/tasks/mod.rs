@@ -119,6 +119,7 @@ fn add_people_routes(routes: Routes) -> Routes {
     use conclave_tasks::{people, share};
     routes
         .route("tasks/people/list", List, task(people::list))
+        .route("tasks/people/disabled", List, task(people::list_disabled))
         .route("tasks/people/find", List, task(people::find))
         .route("tasks/people/show", Info, task(people::show))
         .route("tasks/people/offboard", Revoke, task(people::offboard))

@@ -48,12 +48,12 @@ pub fn list_applications(api: Api, request: SearchRequest) -> Running<SearchPage
         let inquiry = Inquiry::begin(api).await?;
         let (mounts, mut roles) = (role_mounts(&inquiry).await?, Vec::new());
         for (index, role_mount) in mounts.iter().enumerate() {
-            let names = inquiry.api.list(&role_mount.directory).await;
+            let names = role_mount
+                .candidates(&inquiry.api, &search, &after, limit + 1)
+                .await;
             let subject = format!("The roles of {}", role_mount.mount.path);
             for name in inquiry.tolerate(&subject, names)?.unwrap_or_default() {
-                let path = format!("{}{name}", role_mount.directory);
-                let cursor = format!("{name} {path}");
-                if (name.contains(&search) || path.to_lowercase() == search) && cursor > after {
+                if let Some(cursor) = role_mount.cursor_if_match(&name, &search, &after) {
                     roles.push((cursor, name, index));
                 }
             }
@@ -123,6 +123,67 @@ pub fn show_application(api: Api, request: ApplicationRequest) -> Running<Applic
 }
 
 impl RoleMount {
+    /// A role's cursor, if the role matches `search` and follows the cursor `after`.
+    fn cursor_if_match(&self, name: &str, search: &str, after: &str) -> Option<String> {
+        let path = format!("{}{name}", self.directory);
+        let cursor = format!("{name} {path}");
+        let is_match = name.contains(search) || path.to_lowercase() == search;
+        (is_match && cursor.as_str() > after).then_some(cursor)
+    }
+
+    /// Role names that include the first `count` matches after the cursor.
+    ///
+    /// The first page lists all names, because one request is cheapest for the usual few roles.
+    async fn candidates(
+        &self,
+        api: &Api,
+        search: &str,
+        after: &str,
+        count: usize,
+    ) -> Result<Vec<String>, TaskError> {
+        if let Some(start) = list_start(after) {
+            let mut limit = count + 1;
+            while let Ok(names) = self.names_after(api, &start, Some(limit)).await
+                && names.len() == limit
+            {
+                let match_count = names
+                    .iter()
+                    .filter_map(|name| self.cursor_if_match(name, search, after))
+                    .count();
+                if match_count >= count {
+                    return Ok(names);
+                }
+                limit *= 4;
+            }
+            // A short page may not be the last, because a policy's filter of keys applies after the limit.
+            if let Ok(names) = self.names_after(api, &start, None).await {
+                return Ok(names);
+            }
+        }
+        // This also serves a caller whose policy denies the parameters.
+        api.list(&self.directory).await
+    }
+
+    async fn names_after(
+        &self,
+        api: &Api,
+        start: &str,
+        limit: Option<usize>,
+    ) -> Result<Vec<String>, TaskError> {
+        let limit = limit.map(|limit| limit.to_string());
+        let mut parameters = vec![("list", "true"), ("after", start)];
+        if let Some(limit) = &limit {
+            parameters.push(("limit", limit.as_str()));
+        }
+        match api
+            .query(self.directory.trim_end_matches('/'), &parameters)
+            .await?
+        {
+            Some(mut data) => parse(data["keys"].take()),
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// `role` is `None` if it cannot be read. The result is `None` for a role with which people log in.
     fn describe(&self, name: &str, role: Option<&Value>) -> Result<Option<Application>, TaskError> {
         let settings: Option<Role> = role.cloned().map(parse).transpose()?;
@@ -162,6 +223,15 @@ impl RoleMount {
                 .collect(),
         }))
     }
+}
+
+/// A text that sorts just before a cursor's name, because another mount can have a role with the same name.
+fn list_start(cursor: &str) -> Option<String> {
+    let name = cursor.split(' ').next().filter(|name| is_record_name(name))?;
+    let mut start = name.to_owned();
+    let last = u8::try_from(start.pop()?).ok()?;
+    start.extend([char::from(last - 1), '~']);
+    Some(start)
 }
 
 async fn role_mounts(inquiry: &Inquiry) -> Result<Vec<RoleMount>, TaskError> {

@@ -372,6 +372,34 @@ pub fn list(api: Api, request: SearchRequest) -> Running<SearchPage<ListedPerson
     .boxed()
 }
 
+/// `people/disabled`: the disabled people of `people/list`, from an index. A user without an entity is never disabled.
+pub fn list_disabled(api: Api, request: SearchRequest) -> Running<SearchPage<Person>> {
+    async move {
+        if request.details {
+            return Err(TaskError::invalid("details: only people/list has them"));
+        }
+        let limit = page_size(&request, PAGE_SIZE_MAX, PAGE_SIZE_MAX)?;
+        let inquiry = Inquiry::begin(api).await?;
+        let filter = [
+            ("search", Person::bare_name(request.search.trim())),
+            ("people_only", "true"),
+            ("disabled_only", "true"),
+        ];
+        let after = request.after.as_deref().unwrap_or_default();
+        let page = found_page(&inquiry.api, "identity/entity/id", &filter, after, limit).await?;
+        note_unreadable(&inquiry, &page);
+        let mut people = Vec::from_iter(page.key_info.into_values());
+        // An older node ignores `disabled_only`.
+        people.retain(|person| person.is_disabled);
+        Ok(SearchPage {
+            items: sorted(people),
+            next: page.next,
+            unknown: inquiry.unknown(),
+        })
+    }
+    .boxed()
+}
+
 /// `people/find`.
 pub fn find(api: Api, request: PersonRequest) -> Running<SearchPage<Person>> {
     async move {

@@ -98,12 +98,11 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
 async fn disabled_people(api: &Api) -> Result<Vec<Person>, TaskError> {
     let (mut request, mut disabled) = (SearchRequest::default(), Vec::new());
     loop {
-        let page = people::list(api.clone(), request.clone()).await?;
+        let page = people::list_disabled(api.clone(), request.clone()).await?;
         if let Some(reason) = page.unknown.into_iter().next() {
             return Err(TaskError::conflict(reason));
         }
-        let listed = page.items.into_iter().map(|item| item.person);
-        disabled.extend(listed.filter(|person| person.is_disabled));
+        disabled.extend(page.items);
         request.after = page.next;
         if request.after.is_none() {
             return Ok(disabled);

@@ -1,4 +1,5 @@
-//! Narrows a search for entities by whole names or email addresses to a few candidates, with the in-memory index.
+//! Narrows a search for entities by whole names or email addresses to a few candidates, and finds the disabled entities,
+//! with the in-memory index.
 
 use super::entity::{self, DIRECTORY, Entity, EntityKey, audit_alias, fold_case};
 use conclave_api::AppState;
@@ -13,6 +14,8 @@ use std::{
     sync::Arc,
 };
 
+const DISABLED_KEY: &str = "disabled";
+
 impl Entity {
     /// Its merged IDs, certificates' principals and former names, and each account as `ACCESSOR/PROVIDER_ID`.
     pub fn identifiers(&self) -> Vec<String> {
@@ -26,7 +29,7 @@ impl Entity {
     }
 
     /// The keys of all its names and identifiers. To save memory, it omits a lowercase ID and a generated name, which
-    /// [`candidates`] looks up directly.
+    /// [`candidates`] looks up directly. A disabled entity has one more key.
     pub(super) fn search_keys(&self) -> BTreeSet<String> {
         let mut person = Person::of_entity(&self.id, &self.name, &self.metadata, false);
         for alias in &self.aliases {
@@ -44,7 +47,9 @@ impl Entity {
         names.extend(self.verified_names().map(str::to_owned));
         names.extend(self.identifiers());
         names.extend((self.id != fold_case(&self.id)).then(|| self.id.clone()));
-        names.iter().map(|name| search_key(&fold_case(name))).collect()
+        let keys = names.iter().map(|name| search_key(&fold_case(name)));
+        keys.chain(self.is_disabled.then(|| DISABLED_KEY.to_owned()))
+            .collect()
     }
 }
 
@@ -87,6 +92,22 @@ pub async fn candidates(
         }
     }
     Ok((entities.len() < limit).then(|| entities.into_values().collect()))
+}
+
+/// The IDs of a namespace's disabled entities, in byte order.
+pub async fn disabled_ids(app: &AppState, home: &NamespacePath) -> Result<Vec<String>, OperationError> {
+    let registry = app.operations.registry();
+    let paths = registry
+        .names_with_key::<Entity>(home, DISABLED_KEY, usize::MAX, app.deadline())
+        .await?;
+    let prefix = format!("{DIRECTORY}/");
+    let mut ids: Vec<String> = paths
+        .iter()
+        .filter_map(|path| path.strip_prefix(prefix.as_str()))
+        .map(str::to_owned)
+        .collect();
+    ids.sort_unstable();
+    Ok(ids)
 }
 
 /// The IDs of all entities of a namespace, from an index.

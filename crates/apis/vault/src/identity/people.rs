@@ -200,6 +200,7 @@ impl<'a> People<'a> {
 pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse, VaultError> {
     let is_exact = query::flag_parameter(call.query(), "exact")?;
     let wants_applications = !query::flag_parameter(call.query(), "people_only")?;
+    let is_disabled_only = query::flag_parameter(call.query(), "disabled_only")?;
     let texts: Vec<String> = texts.iter().map(|text| text.to_lowercase()).collect();
     let prefixes = search::parameters(call, "prefix");
     let prefixes: Vec<String> = prefixes.iter().map(|prefix| prefix.to_lowercase()).collect();
@@ -230,7 +231,7 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
     };
     let (mut key_info, mut unreadable, mut after) = (BTreeMap::new(), 0_usize, bounds.after.clone());
     let (home, mut candidates) = (call.namespace_path(), None);
-    if is_exact && after.is_none() {
+    if is_exact && !is_disabled_only && after.is_none() {
         candidates = match search_keys::candidates(&call.app, home, &texts, &prefixes, bounds.limit).await {
             // The scan skips a corrupt record.
             Err(OperationError::Damaged(_)) => None,
@@ -239,13 +240,30 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
     }
     // A search that matches most entities needs little more than its limit.
     let mut read_size = bounds.limit.min(ENTITIES_PER_READ);
-    let next = if let Some(entities) = candidates {
+    // The first page of a search by index counts for all pages.
+    if (is_disabled_only || candidates.is_some()) && after.is_none() && acl.is_some() {
+        let ids = search_keys::all_ids(&call.app, home).await?;
+        unreadable = ids.iter().filter(|id| !may_read(id)).count();
+    }
+    let next = if is_disabled_only {
+        let mut ids = search_keys::disabled_ids(&call.app, home).await?;
+        ids.retain(|id| Some(id) > after.as_ref() && may_read(id));
+        let mut last_id = None;
+        for id in ids {
+            match people.entity(EntityKey::Id(&id)).await {
+                Ok(Some(entity)) if entity.is_disabled => key_info.extend(select(&entity)),
+                Ok(_) | Err(OperationError::Damaged(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+            if bounds.is_reached(key_info.len()) {
+                last_id = Some(id);
+                break;
+            }
+        }
+        last_id
+    } else if let Some(entities) = candidates {
         let readable_entities = entities.iter().filter(|entity| may_read(&entity.id));
         key_info.extend(readable_entities.filter_map(|entity| select(entity)));
-        if acl.is_some() {
-            let ids = search_keys::all_ids(&call.app, home).await?;
-            unreadable = ids.iter().filter(|id| !may_read(id)).count();
-        }
         None
     } else {
         'scan: loop {

@@ -2,18 +2,24 @@
 
 use crate::report::query;
 use conclave_cli_connection::vault::VaultSession;
-use conclave_proto::tasks::people::{ListedPerson, SearchPage, SearchRequest};
+use conclave_proto::tasks::people::{Person, SearchPage, SearchRequest};
 
 /// The sentence for the confirmation. `mount` is a path such as `auth/github/`. `None` if no offboarded person has a login there.
 pub async fn offboarded_warning(session: &VaultSession, mount: &str) -> Option<String> {
     let (mut request, mut names, mut is_complete) = (SearchRequest::default(), Vec::new(), true);
+    let mut route = "people/disabled";
     loop {
-        let Ok(page) = query::<SearchPage<ListedPerson>>(session, "people/list", &request).await else {
+        let Ok(page) = query::<SearchPage<Person>>(session, route, &request).await else {
+            // A 0.4 node lacks the route.
+            if route == "people/disabled" && request.after.is_none() {
+                route = "people/list";
+                continue;
+            }
             is_complete = false;
             break;
         };
         is_complete &= page.unknown.is_empty();
-        for ListedPerson { person, .. } in page.items {
+        for person in page.items {
             if person.is_disabled && person.logins.iter().any(|login| login.mount == mount) {
                 names.push(person.name);
             }

@@ -153,6 +153,42 @@ async fn lists_are_paged_and_searched() {
     assert!(names("people/list", "-").await.is_empty());
     assert_eq!(names("applications/list", "").await, ["batch", "web", "web-2"]);
     assert_eq!(names("applications/list", "WEB").await, ["web", "web-2"]);
+    // A page ends between two roles with one name.
+    root.post("sys/auth/second", json!({"type": "approle"}))
+        .await
+        .expect(204);
+    for name in ["web", "x1", "x2", "x3", "x4", "x5", "x6", "z-web"] {
+        root.post(&format!("auth/second/role/{name}"), json!({}))
+            .await
+            .expect(204);
+    }
+    assert_eq!(
+        names("applications/list", "").await,
+        [
+            "batch", "web", "web", "web-2", "x1", "x2", "x3", "x4", "x5", "x6", "z-web"
+        ]
+    );
+    assert_eq!(
+        names("applications/list", "web").await,
+        ["web", "web", "web-2", "z-web"]
+    );
+
+    assert!(names("people/disabled", "").await.is_empty());
+    let set_disabled = async |name: &str, disabled: bool| {
+        let page = task(&cluster, &root, "people/find", json!({"person": name}))
+            .await
+            .expect(200)
+            .json();
+        let path = format!("identity/entity/id/{}", column(&page["items"], "id")[0]);
+        root.post(&path, json!({"disabled": disabled})).await.expect(204);
+    };
+    for name in ["bob", "dora"] {
+        set_disabled(name, true).await;
+    }
+    assert_eq!(names("people/disabled", "").await, ["bob", "dora"]);
+    assert_eq!(names("people/disabled", "OR").await, ["dora"]);
+    set_disabled("bob", false).await;
+    assert_eq!(names("people/disabled", "").await, ["dora"]);
     assert_error(
         task(&cluster, &root, "people/list", json!({"limit": 0})).await,
         400,
