@@ -18,9 +18,9 @@ use conclave_proto::{
     audit_search::{AuditSearchPage, AuditSearchRequest},
     messages::{AuditEntry, AuditLimit, AuditList, AuditListRequest, ErrorCode},
 };
-use conclave_service::mounts::{Engine, Namespace};
+use conclave_service::mounts::{Engine, LocatedMount, Mount, Namespace};
 use conclave_types::name::{FullName, SecretName, StorePath};
-use std::collections::BTreeMap;
+use std::{collections::HashMap, sync::Arc};
 
 /// The default number of entries per page.
 const DEFAULT_LIMIT: usize = 100;
@@ -65,8 +65,9 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
     if let Some(secret) = request.secret.as_deref().filter(|_| page.entries.is_empty()) {
         search.reject_mount_path(&call.caller, secret, deadline).await?;
     }
-    let mounts = mounts_by_store(&call).await?;
-    let mount_path = |store: &StorePath| mounts.get(store).cloned();
+    let (root, deadline) = (Namespace::root(), call.app.deadline());
+    let root_mounts = call.app.mounts.by_accessor(&root, deadline).await?;
+    let mount_path = |store: &StorePath| uri_mount(&root_mounts, store);
     let records = page.entries.iter();
     Ok(Json(AuditList {
         records: records
@@ -92,17 +93,18 @@ fn to_search(request: &AuditListRequest) -> AuditSearchRequest {
     search
 }
 
-/// The paths of the mounts that canonical URIs can name, by store: KV version 2 mounts in the root namespace
-/// whose path has one segment.
-async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, NativeError> {
-    let (root, deadline) = (Namespace::root(), call.app.deadline());
-    let mounts = call.app.mounts.all(&root, deadline).await?;
-    let paths = mounts.iter().filter_map(|mount| {
-        let path = mount.path.strip_suffix('/')?;
-        let is_named = mount.mount.engine == Engine::KvV2 && !path.contains('/');
-        is_named.then(|| (mount.store(), path.to_owned()))
-    });
-    Ok(paths.collect())
+/// The name of a store's mount in canonical URIs, given the root namespace's mounts by accessor. Only KV version 2 mounts
+/// whose path has one segment have one.
+fn uri_mount(root_mounts: &HashMap<String, Arc<LocatedMount>>, store: &StorePath) -> Option<String> {
+    // Only the default mount's store is not named by its accessor.
+    let mount = if *store == StorePath::setec() {
+        root_mounts.get(&Mount::default_mount().accessor)?
+    } else {
+        root_mounts.get(store.store.as_str())?
+    };
+    let path = mount.path.strip_suffix('/')?;
+    let has_uri = mount.store() == *store && mount.mount.engine == Engine::KvV2 && !path.contains('/');
+    has_uri.then(|| path.to_owned())
 }
 
 pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, NativeError> {

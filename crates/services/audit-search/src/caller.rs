@@ -132,7 +132,7 @@ impl IdentityFilter {
     /// Parses a role's path, or a user's `ACCESSOR/NAME`. Also returns the accessors and paths of its auth mounts.
     pub(crate) fn in_auth_mount(text: &str, directory: &MountDirectory) -> Option<(Self, BTreeSet<String>)> {
         let (mut filter, mut names) = (None, BTreeSet::new());
-        for mount in directory.iter().filter(|mount| mount.path.starts_with("auth/")) {
+        for mount in directory.auth_mounts() {
             for (start, prefix) in [
                 (format!("{}/", mount.accessor), "user:"),
                 (format!("{}role/", mount.full_path()), "role:"),
@@ -236,9 +236,9 @@ pub(crate) fn moved_auth_mounts(
     if directory.iter().any(|mount| mount.accessor == text) {
         return Vec::new();
     }
-    let other_mounts = directory.iter().filter(|mount| {
-        !mount.has_all_paths && mount.path.starts_with("auth/") && !names.contains(&mount.accessor)
-    });
+    let other_mounts = directory
+        .auth_mounts()
+        .filter(|mount| !mount.has_all_paths && !names.contains(&mount.accessor));
     other_mounts
         .map(KnownMount::unknown_paths_gap)
         .take(MOUNT_NOTICES_MAX)
@@ -253,13 +253,11 @@ pub(crate) fn find_auth_mounts(
 ) -> Result<BTreeSet<String>, OperationError> {
     let name = text.trim_matches('/');
     let (path, auth_path) = (format!("{name}/"), format!("auth/{name}/"));
-    let mounts = directory.iter().filter(|mount| {
+    let mounts = directory.auth_mounts().filter(|mount| {
         let mut paths = mount.paths();
-        mount.path.starts_with("auth/")
-            && (paths
-                .any(|mount_path| matches_glob(&path, mount_path) || matches_glob(&auth_path, mount_path))
-                || mount.full_path() == path
-                || mount.accessor == name)
+        paths.any(|mount_path| matches_glob(&path, mount_path) || matches_glob(&auth_path, mount_path))
+            || mount.full_path() == path
+            || mount.accessor == name
     });
     let names: BTreeSet<String> = mounts
         .flat_map(|mount| [mount.accessor.clone(), mount.path.clone()])

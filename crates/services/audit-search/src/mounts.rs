@@ -6,14 +6,17 @@ use conclave_proto::{
     printed_name,
 };
 use conclave_service::{
-    mounts::{Engine, LocatedMount, Mounts, Namespace, is_key_store},
-    operations::OperationError,
+    mounts::{DeletedMount, Engine, LocatedMount, Mounts, Namespace, is_key_store},
+    operations::{OperationError, Operations},
 };
 use conclave_types::{
     grants::path_of_stored_namespace,
     name::{FullName, NamespacePath, StoreName, StorePath},
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 use tokio::time::Instant;
 
 /// A mount that exists or existed.
@@ -47,7 +50,60 @@ pub struct KnownMount {
 
 /// All mounts that exist or existed, by store.
 #[derive(Default)]
-pub struct MountDirectory(BTreeMap<StorePath, KnownMount>);
+pub struct MountDirectory {
+    by_store: BTreeMap<StorePath, KnownMount>,
+    /// The stores of the auth mounts.
+    auth_stores: BTreeSet<StorePath>,
+    /// The stores of the mounts that ever had a window for repeated reads.
+    windowed_stores: BTreeSet<StorePath>,
+    /// The storage paths of all current and deleted namespaces.
+    homes: BTreeSet<NamespacePath>,
+    /// The namespaces that exist, by storage path.
+    live_namespaces: HashMap<String, Namespace>,
+}
+
+/// Everything that a [`MountDirectory`] is built from. Reading and comparing it visits no current mount.
+#[derive(Clone, PartialEq)]
+struct DirectorySource {
+    namespaces: Vec<NamespaceSource>,
+    /// The deleted mounts as JSON, which is only compared.
+    deleted_json: Vec<u8>,
+}
+
+/// The current mounts of one namespace.
+#[derive(Clone)]
+struct NamespaceSource {
+    namespace: Namespace,
+    /// The mount table's own map, which every change of a mount replaces. This reference keeps its address from being reused.
+    mounts: Arc<HashMap<String, Arc<LocatedMount>>>,
+    /// The accessors of the identity mounts that have a key.
+    identities_with_keys: Vec<String>,
+}
+
+impl PartialEq for NamespaceSource {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.mounts, &other.mounts)
+            && self.namespace == other.namespace
+            && self.identities_with_keys == other.identities_with_keys
+    }
+}
+
+impl NamespaceSource {
+    async fn read(mounts: &Mounts, namespace: Namespace, deadline: Instant) -> Result<Self, OperationError> {
+        let is_identity = |engine: Engine| engine == Engine::Identity;
+        let mut identities_with_keys = Vec::new();
+        for located_mount in mounts.of_type(&namespace, is_identity, deadline).await? {
+            if mounts.has_keys(&located_mount, deadline).await? {
+                identities_with_keys.push(located_mount.mount.accessor.clone());
+            }
+        }
+        Ok(Self {
+            mounts: mounts.by_accessor(&namespace, deadline).await?,
+            namespace,
+            identities_with_keys,
+        })
+    }
+}
 
 /// The store of the CRUD API's `yaml://` secrets, which has no mount.
 const YAML_STORE: &str = "yaml";
@@ -135,7 +191,42 @@ impl KnownMount {
 
 impl MountDirectory {
     /// Reads the mounts from this node's applied state.
-    pub async fn read(mounts: &Mounts, deadline: Instant) -> Result<Self, OperationError> {
+    ///
+    /// The directory decides who may see an entry, so it must never be stale. Every call reads its source, and reuses the
+    /// last directory only if that is the same. It is cached with the root namespace's records, so sealing drops it.
+    pub(crate) async fn read(
+        mounts: &Mounts,
+        operations: &Operations,
+        deadline: Instant,
+    ) -> Result<Arc<Self>, OperationError> {
+        let root = Namespace::root();
+        let root_records = operations.registry().records(&root.home, deadline).await?;
+        let descendants = mounts.namespaces(&root, deadline).await?;
+        let mut namespaces = Vec::new();
+        for namespace in descendants.into_iter().chain([root]) {
+            namespaces.push(NamespaceSource::read(mounts, namespace, deadline).await?);
+        }
+        // Read these last, so that a mount that is deleted concurrently is in one of the two lists.
+        let deleted_mounts = mounts.deleted(deadline).await?;
+        let source = DirectorySource {
+            namespaces,
+            deleted_json: serde_json::to_vec(&deleted_mounts).expect("a deleted mount is stored as JSON"),
+        };
+        let cached = root_records.derived(
+            "mount directory",
+            |(cached_source, _): &(DirectorySource, Arc<Self>)| *cached_source == source,
+            || {
+                Self::build(&source.namespaces, deleted_mounts)
+                    .map(|directory| (source.clone(), Arc::new(directory)))
+            },
+        )?;
+        Ok(cached.1.clone())
+    }
+
+    fn build(
+        namespaces: &[NamespaceSource],
+        deleted_mounts: Vec<DeletedMount>,
+    ) -> Result<Self, OperationError> {
         let mut directory = Self::default();
         directory.insert(KnownMount::of_store(StorePath::setec()));
         directory.insert(KnownMount {
@@ -145,11 +236,11 @@ impl MountDirectory {
                 store: StoreName::new(YAML_STORE).expect("`yaml` is a valid store name"),
             })
         });
-        let root = Namespace::root();
-        let mut namespaces = mounts.namespaces(&root, deadline).await?;
-        namespaces.push(root);
-        for namespace in &namespaces {
-            for located_mount in mounts.all(namespace, deadline).await? {
+        for source in namespaces {
+            let namespace = &source.namespace;
+            let home = namespace.home.as_str().to_owned();
+            directory.live_namespaces.insert(home, namespace.clone());
+            for (accessor, located_mount) in source.mounts.iter() {
                 let last_move = located_mount.mount.moved.clone();
                 directory.insert(KnownMount {
                     store: located_mount.store(),
@@ -160,17 +251,17 @@ impl MountDirectory {
                     earlier_paths: last_move
                         .map(|last_move| last_move.earlier_paths)
                         .unwrap_or_default(),
-                    accessor: located_mount.mount.accessor.clone(),
+                    accessor: accessor.clone(),
                     has_secrets: located_mount.mount.engine.is_readable(),
-                    has_keys: mounts.has_keys(&located_mount, deadline).await?,
+                    has_keys: located_mount.mount.engine.has_keys()
+                        || source.identities_with_keys.contains(accessor),
                     longest_read_window_s: located_mount.mount.config.longest_read_window,
                     is_deleted: false,
-                    live: Some(located_mount),
+                    live: Some(located_mount.clone()),
                 });
             }
         }
-        // Read these last, so that a mount that is deleted concurrently is in one of the two lists.
-        for deleted_mount in mounts.deleted(deadline).await? {
+        for deleted_mount in deleted_mounts {
             let store = deleted_mount.store()?;
             directory.insert(KnownMount {
                 namespace: namespace_path(&store.namespace).to_owned(),
@@ -191,17 +282,48 @@ impl MountDirectory {
     }
 
     pub(crate) fn insert(&mut self, mount: KnownMount) {
-        self.0.insert(mount.store.clone(), mount);
+        for (stores, is_member) in [
+            (&mut self.auth_stores, mount.path.starts_with("auth/")),
+            (&mut self.windowed_stores, mount.longest_read_window_s > 0),
+        ] {
+            if is_member {
+                stores.insert(mount.store.clone());
+            } else {
+                stores.remove(&mount.store);
+            }
+        }
+        self.homes.insert(mount.store.namespace.clone());
+        self.by_store.insert(mount.store.clone(), mount);
+    }
+
+    /// The current and deleted auth mounts, in the order of [`Self::iter`].
+    pub(crate) fn auth_mounts(&self) -> impl Iterator<Item = &KnownMount> {
+        self.auth_stores.iter().filter_map(|store| self.get(store))
+    }
+
+    /// The mounts that ever had a window for repeated reads.
+    pub(crate) fn windowed_mounts(&self) -> impl Iterator<Item = &KnownMount> {
+        self.windowed_stores.iter().filter_map(|store| self.get(store))
+    }
+
+    /// The storage paths of all current and deleted namespaces.
+    pub(crate) fn homes(&self) -> &BTreeSet<NamespacePath> {
+        &self.homes
+    }
+
+    /// The namespace with this storage path, if it exists.
+    pub fn live_namespace(&self, home: &str) -> Option<&Namespace> {
+        self.live_namespaces.get(home)
     }
 
     /// All mounts, including auth methods and the built-in ones.
     pub fn iter(&self) -> impl Iterator<Item = &KnownMount> {
-        self.0.values()
+        self.by_store.values()
     }
 
     /// The mount of a store.
     pub fn get(&self, store: &StorePath) -> Option<&KnownMount> {
-        self.0.get(store)
+        self.by_store.get(store)
     }
 
     /// The full path of a store's mount, which ends in a slash. If the path is unknown, the accessor stands in for it.
@@ -253,5 +375,54 @@ pub(crate) fn join(namespace: &str, path: &str) -> String {
     match namespace {
         "" => path.to_owned(),
         namespace => format!("{namespace}/{path}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_service::mounts::Mount;
+
+    fn root_with_default_mount() -> NamespaceSource {
+        let located_mount = LocatedMount {
+            namespace: Namespace::root(),
+            path: "secret/".to_owned(),
+            mount: Arc::new(Mount::default_mount()),
+        };
+        let accessor = located_mount.mount.accessor.clone();
+        NamespaceSource {
+            namespace: Namespace::root(),
+            mounts: Arc::new(HashMap::from([(accessor, Arc::new(located_mount))])),
+            identities_with_keys: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_source_differs_after_any_of_its_parts_changed() {
+        let source = root_with_default_mount();
+        let (same, mut with_key, mut other_namespace) = (source.clone(), source.clone(), source.clone());
+        with_key.identities_with_keys.push("identity_1".to_owned());
+        other_namespace.namespace.uuid = "other".to_owned();
+        let sources = [same, with_key, other_namespace, root_with_default_mount()];
+        assert_eq!(sources.map(|other| other == source), [true, false, false, false]);
+    }
+
+    #[test]
+    fn auth_mounts_and_namespaces_are_indexed() {
+        let mut directory = MountDirectory::build(&[root_with_default_mount()], Vec::new()).unwrap();
+        let root = NamespacePath::root();
+        directory.insert(KnownMount {
+            path: "auth/userpass/".to_owned(),
+            ..KnownMount::of_store(StorePath {
+                namespace: root.clone(),
+                store: StoreName::new("userpass").unwrap(),
+            })
+        });
+        let paths: Vec<_> = directory.auth_mounts().map(KnownMount::full_path).collect();
+        assert_eq!(paths, ["auth/userpass/"]);
+        assert!(directory.homes().contains(&root));
+        assert!(directory.live_namespace(root.as_str()).is_some());
+        assert!(directory.live_namespace("other").is_none());
+        assert_eq!(directory.mount_path(&StorePath::setec()), "secret/");
     }
 }

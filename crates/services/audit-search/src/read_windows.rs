@@ -49,9 +49,8 @@ impl Selector {
     /// Narrows the selection to the successful reads in mounts that ever had a window. Also returns their longest window in
     /// milliseconds.
     fn windowed_reads(&self) -> Option<(Self, u64)> {
-        let is_selected =
-            |mount: &&KnownMount| mount.longest_read_window_s > 0 && self.location.has_store(&mount.store);
-        let mounts: Vec<_> = self.mounts.iter().filter(is_selected).collect();
+        let is_selected = |mount: &&KnownMount| self.location.has_store(&mount.store);
+        let mounts: Vec<_> = self.mounts.windowed_mounts().filter(is_selected).collect();
         let window_s = mounts.iter().map(|mount| mount.longest_read_window_s).max()?;
         if !self.selects_kind(Action::Get, OutcomeKind::Done) {
             return None;

@@ -23,7 +23,7 @@ use conclave_service::{
 };
 use conclave_types::name::{NamespacePath, StorePath, Uuid};
 use futures::future::BoxFuture;
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 /// Finds an entity by ID, merged ID or name, given its namespace's storage path. Returns its ID and then those of the
@@ -92,9 +92,7 @@ impl AuditSearch {
 
     /// The current and deleted mounts, from this node's applied state.
     pub async fn mounts(&self, deadline: Instant) -> Result<Arc<MountDirectory>, OperationError> {
-        Ok(Arc::new(
-            Box::pin(MountDirectory::read(&self.mounts, deadline)).await?,
-        ))
+        Box::pin(MountDirectory::read(&self.mounts, &self.operations, deadline)).await
     }
 
     /// Resolves the paths and names in a selection, against this node's applied state.
@@ -227,10 +225,9 @@ impl AuditSearch {
         if !keys.contains(&user_key) {
             return Ok(());
         }
-        let homes = BTreeSet::from_iter(selector.mounts.iter().map(|mount| mount.store.namespace.clone()));
         let mut entity_keys = Vec::new();
-        for home in homes {
-            let ids = (self.entities)(home, user_key.clone(), deadline).await?;
+        for home in selector.mounts.homes() {
+            let ids = (self.entities)(home.clone(), user_key.clone(), deadline).await?;
             entity_keys.extend(ids.iter().map(|id| format!("{ENTITY}{id}")));
         }
         entity_keys.retain(|key| !keys.contains(key));
@@ -252,10 +249,9 @@ impl AuditSearch {
         notices: &mut Vec<String>,
         deadline: Instant,
     ) -> Result<Vec<String>, OperationError> {
-        let homes = BTreeSet::from_iter(mounts.iter().map(|mount| mount.store.namespace.clone()));
         let (mut ids, mut entities) = (Vec::new(), 0);
-        for home in homes {
-            let entity_ids = (self.entities)(home, entity.to_owned(), deadline).await?;
+        for home in mounts.homes() {
+            let entity_ids = (self.entities)(home.clone(), entity.to_owned(), deadline).await?;
             if let [id, merged_ids @ ..] = &entity_ids[..] {
                 entities += 1;
                 if !merged_ids.is_empty() {

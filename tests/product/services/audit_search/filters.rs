@@ -97,6 +97,30 @@ async fn paths_select_current_moved_and_deleted_mounts() {
     of_namespace.assert_notice("the deleted mount eu/team/");
 }
 
+/// The directory of mounts is cached with the root namespace's records, which these changes need not touch.
+#[tokio::test]
+async fn a_search_sees_each_change_of_a_mount_in_a_child_namespace() {
+    let (cluster, root) = start().await;
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    let selection = json!({"namespace": "eu"});
+    assert!(reads(&cluster, selection.clone()).await.paths().is_empty());
+
+    mount_and_read(&root, "eu/", "team").await;
+    assert_eq!(
+        reads(&cluster, selection.clone()).await.paths(),
+        ["eu/team/prod/db"]
+    );
+
+    root.post("eu/sys/remount", json!({"from": "team", "to": "crew"}))
+        .await
+        .expect(200);
+    assert_eq!(reads(&cluster, selection).await.paths(), ["eu/crew/prod/db"]);
+
+    root.delete("eu/sys/mounts/crew").await.expect(204);
+    let deleted = reads(&cluster, json!({"namespace": "eu", "mount": "crew"})).await;
+    deleted.assert_notice("the deleted mount eu/crew/");
+}
+
 #[tokio::test]
 async fn a_renamed_or_unknown_secret_is_labelled() {
     let (cluster, _) = start().await;

@@ -26,16 +26,14 @@ use conclave_types::{
     calendar::to_date_ms,
     name::{FullName, NamespacePath, StoreName, StorePath},
 };
-use std::collections::HashMap;
+use std::sync::Arc;
 
 /// Further versions of an event are only counted in its summary.
 const NAMED_VERSIONS_MAX: usize = 5;
 
 /// Where mounts and namespaces are now.
 pub(super) struct Locations {
-    pub(super) mounts: MountDirectory,
-    /// Storage path → itself and the current path, for the namespaces that exist.
-    namespaces: HashMap<String, (NamespacePath, NamespacePath)>,
+    pub(super) mounts: Arc<MountDirectory>,
 }
 
 /// Where a configuration object is now.
@@ -48,32 +46,25 @@ pub(super) struct ObjectLocation<'a> {
 
 impl Locations {
     pub(super) async fn read(app: &AppState) -> Result<Self, OperationError> {
-        let mounts = MountDirectory::read(&app.mounts, app.deadline()).await?;
-        // Every namespace has built-in mounts.
-        let namespaces = mounts.iter().filter_map(|mount| {
-            let namespace = &mount.live.as_ref()?.namespace;
-            let paths = (namespace.home.clone(), namespace.path.clone());
-            Some((namespace.home.as_str().to_owned(), paths))
-        });
-        Ok(Self {
-            namespaces: namespaces.collect(),
-            mounts,
-        })
+        let mounts = app.audit_search.mounts(app.deadline()).await?;
+        Ok(Self { mounts })
     }
 
     pub(super) fn of_object(&self, object: &ObjectChange) -> ObjectLocation<'_> {
-        let Some((home, namespace)) = self.namespaces.get(&object.namespace) else {
+        let Some(namespace) = self.mounts.live_namespace(&object.namespace) else {
             return ObjectLocation::default();
         };
         let mount = object.mount_accessor.as_deref().map(|accessor| {
             let store = StorePath {
-                namespace: home.clone(),
+                namespace: namespace.home.clone(),
                 store: StoreName::new(accessor).ok()?,
             };
             self.mounts.get(&store)?.live.as_ref()
         });
         // A KV mount can have moved to another namespace.
-        let namespace = mount.flatten().map_or(namespace, |mount| &mount.namespace.path);
+        let namespace = mount
+            .flatten()
+            .map_or(&namespace.path, |mount| &mount.namespace.path);
         let mount = mount.map(|mount| Some(mount?.path.as_str()));
         ObjectLocation {
             namespace: Some(namespace),
