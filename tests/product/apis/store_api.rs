@@ -1,8 +1,9 @@
 //! The native routes that reach any mount and namespace, and the read-only views, through the Rust client.
 
 use conclave_client::{
-    Client, ClientError, PutOptions, StoreClient,
+    Client, ClientError, KeyedClient, PutOptions, StoreClient,
     store::{ListSecrets, Location, MetadataEdit, SecretSelector, VersionStatus},
+    views::MountList,
 };
 use conclave_testkit::{
     TestCluster,
@@ -342,6 +343,49 @@ async fn only_an_operator_learns_which_mounts_exist() {
         failure(absent.list("").await),
         "not found: there is no KV mount at \"absent/\""
     );
+}
+
+#[tokio::test]
+async fn filters_select_among_the_visible_mounts() {
+    async fn list(client: &Client, query: &str) -> Result<Vec<String>, ClientError> {
+        let (client, path) = (
+            KeyedClient::of_cluster(client),
+            format!("/conclave/v1/mounts/list?{query}"),
+        );
+        let list: MountList = client.post(&path, &json!({})).await?.expect()?;
+        Ok(list
+            .mounts
+            .iter()
+            .map(|mount| format!("{}:{}", mount.namespace, mount.path))
+            .collect())
+    }
+    let (cluster, root) = cluster_with_mount().await;
+    let admin = cluster.client();
+    let token = team_token(
+        &cluster,
+        &root,
+        "reader",
+        r#"path "kv/*" { capabilities = ["read"] }"#,
+    )
+    .await;
+    let named = "path=team%2Fkv%2Fapp%2F&path=team/kv/&path=absent/&accessor=kv_secret";
+    let by_type = "without_type=kv&without_type=system&without_type=identity&without_type=token";
+    for (client, query, expected) in [
+        (&admin, named, ":secret/ team:kv/"),
+        (&token, named, "team:kv/"),
+        (&admin, "path=team/kv2/", ""),
+        (&admin, "auth_only=true", ":auth/token/ team:auth/token/"),
+        (&admin, by_type, ":cubbyhole/ team:cubbyhole/"),
+    ] {
+        assert_eq!(
+            list(client, query).await.expect("the mounts").join(" "),
+            expected,
+            "{query}"
+        );
+    }
+    for query in ["auth_only=true&path=a/", &"path=a/&".repeat(17)] {
+        assert!(list(&admin, query).await.is_err(), "{query}");
+    }
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@
 //! | `secrets` | adding an inactive version; deleting a secret |
 //! | `store` | the secrets of any mount and namespace |
 //! | `views` | read-only views of the caller, mounts, namespaces, policies and grants |
+//! | `mount_filter` | the filters of `mounts/list` |
 //! | `tasks` | administrative tasks, whose steps go through the node's own router |
 //! | `env_file` | parsing a .env, JSON or YAML file |
 //! | `import` | importing secrets from other servers |
@@ -67,6 +68,7 @@ mod import;
 mod join;
 mod keys;
 mod monitor;
+mod mount_filter;
 mod mounts;
 mod proofs;
 mod reports;

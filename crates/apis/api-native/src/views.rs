@@ -3,6 +3,7 @@
 use super::{
     call::{Call, Json},
     errors::NativeError,
+    mount_filter::MountFilter,
 };
 use conclave_api::token_auth::PolicyReader;
 use conclave_audit::Subject;
@@ -21,6 +22,7 @@ use conclave_service::{
     operations::OperationError,
 };
 use conclave_types::grants::{Action as Right, Grants, WrittenGrant};
+use hyper::Uri;
 use std::sync::Arc;
 
 /// Describes the caller. Like Vault's `lookup-self` it is not audited, and it spends no use of a token.
@@ -55,8 +57,9 @@ pub(super) async fn grants(call: Call) -> Result<Json<GrantList>, NativeError> {
     Ok(Json(list))
 }
 
-pub(super) async fn mounts(call: Call) -> Result<Json<MountList>, NativeError> {
-    let (_, mounts) = visible_mounts(&call).await?;
+pub(super) async fn mounts(uri: Uri, call: Call) -> Result<Json<MountList>, NativeError> {
+    let filter = MountFilter::parse(&uri)?;
+    let mounts = visible_mounts(&call, &filter).await?;
     let mut list = MountList::default();
     list.mounts = mounts.iter().map(|mount| to_mount_description(mount)).collect();
     Ok(Json(list))
@@ -64,8 +67,11 @@ pub(super) async fn mounts(call: Call) -> Result<Json<MountList>, NativeError> {
 
 /// Every namespace has built-in mounts, so a caller who sees all mounts sees all namespaces.
 pub(super) async fn namespaces(call: Call) -> Result<Json<NamespaceList>, NativeError> {
-    let (top, mut mounts) = visible_mounts(&call).await?;
-    mounts.retain(|mount| Some(&mount.namespace.path) != top.as_ref().map(|top| &top.path));
+    let filter = match sees_all_mounts(&call) {
+        true => MountFilter::OnePerDescendant,
+        false => MountFilter::Descendants,
+    };
+    let mut mounts = visible_mounts(&call, &filter).await?;
     mounts.dedup_by(|a, b| a.namespace.path == b.namespace.path);
     let mut list = NamespaceList::default();
     for mount in mounts {
@@ -139,7 +145,7 @@ async fn check_against_mounts(
 ) -> Result<(), NativeError> {
     let policy_access = &call.app.policy_access;
     wait_for_current_mounts(call).await?;
-    let Some((top, mut mounts)) = mounts_below(call, Some(namespace)).await? else {
+    let Some((top, mut mounts)) = mounts_below(call, Some(namespace), &MountFilter::All).await? else {
         validation.warnings = Some(Vec::new());
         validation.unchecked = policy_access.rules_outside(text, Vec::new());
         return Ok(());
@@ -176,11 +182,11 @@ pub(super) async fn confirm_caller(call: &Call) -> Result<(), NativeError> {
     Err(NativeError::new(ErrorCode::Denied, message))
 }
 
-/// Returns the requested namespace, and the mounts at or below it in which the caller has a permission. A caller with `audit`
+/// Returns the selected mounts at or below the requested namespace in which the caller has a permission. A caller with `audit`
 /// or `operate` sees all mounts, and learns if the namespace does not exist.
 ///
 /// Like Vault's preflight request, it is not audited and spends no use of a token, because clients send it for hints.
-async fn visible_mounts(call: &Call) -> Result<(Option<Namespace>, Vec<Arc<LocatedMount>>), NativeError> {
+async fn visible_mounts(call: &Call, filter: &MountFilter) -> Result<Vec<Arc<LocatedMount>>, NativeError> {
     let request: NamespaceRequest = call.parse_body()?;
     let (app, deadline, token) = (&call.app, call.app.deadline(), call.credential.token());
     wait_for_current_mounts(call).await?;
@@ -193,15 +199,15 @@ async fn visible_mounts(call: &Call) -> Result<(Option<Namespace>, Vec<Arc<Locat
             .await
             .into());
     }
-    let Some((top, mut mounts)) = mounts_below(call, request.namespace.as_deref()).await? else {
-        return Ok((None, Vec::new()));
+    let Some((_, mut mounts)) = mounts_below(call, request.namespace.as_deref(), filter).await? else {
+        return Ok(Vec::new());
     };
     match token {
         _ if sees_all_mounts(call) => {}
         Some(token) => token.retain_usable(&mut mounts).await?,
         None => retain_granted(call, &mut mounts),
     }
-    Ok((Some(top), mounts))
+    Ok(mounts)
 }
 
 async fn wait_for_current_mounts(call: &Call) -> Result<(), NativeError> {
@@ -212,12 +218,12 @@ async fn wait_for_current_mounts(call: &Call) -> Result<(), NativeError> {
     Ok(())
 }
 
-/// A namespace, and all mounts at or below it. Only a caller who sees all mounts gets an error if it does not exist.
+/// A namespace, and the selected mounts at or below it. Only a caller who sees all mounts gets an error if it does not exist.
 async fn mounts_below(
     call: &Call,
     path: Option<&str>,
+    filter: &MountFilter,
 ) -> Result<Option<(Namespace, Vec<Arc<LocatedMount>>)>, NativeError> {
-    let (app, deadline) = (&call.app, call.app.deadline());
     let Some(top) = find_namespace(call, path).await? else {
         return if sees_all_mounts(call) {
             Err(no_such_namespace())
@@ -225,10 +231,7 @@ async fn mounts_below(
             Ok(None)
         };
     };
-    let mut mounts = app.mounts.all(&top, deadline).await?;
-    for namespace in app.mounts.namespaces(&top, deadline).await? {
-        mounts.extend(app.mounts.all(&namespace, deadline).await?);
-    }
+    let mounts = filter.select(call, &top).await?;
     Ok(Some((top, mounts)))
 }
 

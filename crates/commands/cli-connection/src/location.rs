@@ -1,9 +1,11 @@
 //! The `--mount` and `--namespace` options, and the secret that a command names.
 
 mod command_line;
+mod mount_query;
 mod resolver;
 
 pub use conclave_types::shell::shell_word;
+pub use mount_query::{MountQuery, auth_mounts};
 pub use resolver::{NameKind, Resolver};
 
 use super::{CliError, connection::Connection, output::Format};

@@ -1,7 +1,10 @@
 //! The reads of one task. Most may fail without failing the task, whose result then says what is unknown.
 
 use crate::{Api, TaskError, api::typed};
-use conclave_proto::views::{CallerDescription, MountDescription, MountList, NamespaceList};
+use conclave_proto::{
+    kinds::EngineKind,
+    views::{CallerDescription, MountDescription, MountList, NamespaceList},
+};
 use conclave_vault_client::{
     Reason,
     objects::{Mount, MountTable},
@@ -160,15 +163,22 @@ impl Inquiry {
             method: mount.kind,
             accessor: mount.accessor,
         };
-        let mut mounts = self.mounts_below(namespace).await?;
-        mounts.retain(|mount| mount.path.starts_with("auth/"));
+        let mounts = self.list_mounts(namespace, "auth_only=true").await?;
         Ok(mounts.into_iter().map(to_mount).collect())
     }
 
-    /// Like [`Self::auth_mounts_below`], with the secrets engines.
+    /// Like [`Self::auth_mounts_below`], with the secrets engines that may issue certificates or credentials.
     pub(super) async fn mounts_below(&self, namespace: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let request = namespace_body(namespace);
-        let list: MountList = self.api.native_post("mounts/list", &request).await?;
+        let filters: Vec<String> = EngineKind::all()
+            .filter(|kind| !kind.traits().issues_certificates && !kind.traits().has_external_effects)
+            .map(|kind| format!("without_type={}", kind.name()))
+            .collect();
+        self.list_mounts(namespace, &filters.join("&")).await
+    }
+
+    async fn list_mounts(&self, namespace: &str, query: &str) -> Result<Vec<MountDescription>, TaskError> {
+        let (route, request) = (format!("mounts/list?{query}"), namespace_body(namespace));
+        let list: MountList = self.api.native_post(&route, &request).await?;
         Ok(list.mounts)
     }
 

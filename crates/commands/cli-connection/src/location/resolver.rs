@@ -3,17 +3,23 @@
 //!
 //! Every lookup is an ordinary request of the caller, so it reveals only what they may see. None reads a value.
 
-use super::{command_line, full_path};
+use super::{MountQuery, command_line, full_path};
 use crate::{CliError, connection::is_invalid_token, output::Format};
 use conclave_client::{
     Client, ClientError,
     store::{ListSecrets, Location},
     views::MountDescription,
 };
-use conclave_proto::{printed_name, views::SPLIT_NOTICE};
+use conclave_proto::{
+    printed_name,
+    views::{DEFAULT_ACCESSOR, SPLIT_NOTICE},
+};
 use conclave_types::shell::shell_word;
 use conclave_vault_client::Phrase;
 use std::{collections::BTreeSet, sync::OnceLock};
+
+/// After this many queries for a few mounts, a command with many names lists all mounts once.
+const MOUNT_QUERIES_MAX: usize = 4;
 
 /// Resolves the names of one command. It sends requests only when it needs them.
 pub struct Resolver {
@@ -24,9 +30,17 @@ pub struct Resolver {
     is_literal: bool,
     /// Whether `--namespace` rules out the mounts outside the namespace of `base`.
     is_namespace_explicit: bool,
-    /// The KV mounts that the caller sees.
-    mounts: OnceLock<Vec<MountDescription>>,
+    /// The responses to the first queries.
+    selections: Box<[OnceLock<MountSelection>; MOUNT_QUERIES_MAX]>,
+    /// All KV mounts that the caller sees.
+    all_mounts: OnceLock<Vec<MountDescription>>,
     credential: OnceLock<CredentialKind>,
+}
+
+/// A query, and the KV mounts in its response.
+struct MountSelection {
+    query: MountQuery,
+    mounts: Vec<MountDescription>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,7 +83,8 @@ impl Resolver {
             is_literal,
             is_namespace_explicit: false,
             base,
-            mounts: OnceLock::new(),
+            selections: Box::default(),
+            all_mounts: OnceLock::new(),
             credential: OnceLock::new(),
         }
     }
@@ -160,7 +175,13 @@ impl Resolver {
         let Some((path, name)) = printed_name::split(text).filter(|_| self.may_have_mount(text)) else {
             return Ok(None);
         };
-        let location = match printed_mount(self.mounts().await?, path) {
+        let accessor = path.rsplit('/').next().unwrap_or(path);
+        // A lookup of the literal name follows, which may need the default mount.
+        let query = self
+            .query_for(text)
+            .with_accessor(accessor)
+            .with_accessor(DEFAULT_ACCESSOR);
+        let location = match printed_mount(self.mounts(query).await?, path) {
             Some(mount) => location_of(mount),
             None if text.starts_with(Location::YAML_STORE) => Location::new(None, Some(Location::YAML_STORE)),
             None => return Ok(None),
@@ -188,7 +209,7 @@ impl Resolver {
         }
         let inner_path = format!("{namespace}/{path}");
         let has_namesake = self
-            .mounts()
+            .mounts(MountQuery::default().with_path(&inner_path))
             .await?
             .iter()
             .any(|mount| full_path(mount) == inner_path);
@@ -326,23 +347,45 @@ impl Resolver {
     async fn is_split(&self) -> bool {
         self.base.is_default()
             && self
-                .mounts()
+                .mounts(MountQuery::default().with_path(&self.base.to_string()))
                 .await
                 .is_ok_and(|mounts| mounts.iter().any(MountDescription::displaces_default))
     }
 
-    async fn mounts(&self) -> Result<&[MountDescription], ClientError> {
-        if let Some(mounts) = self.mounts.get() {
+    /// Selects the mounts that `text` may start with, and the one at the path of `base`, which later checks need.
+    fn query_for(&self, text: &str) -> MountQuery {
+        let query = MountQuery::default()
+            .with_path(&self.base.to_string())
+            .with_path(text);
+        match &self.base.namespace {
+            Some(namespace) => query.with_path(&format!("{namespace}/{text}")),
+            None => query,
+        }
+    }
+
+    /// The KV mounts that the caller sees: those that `query` selects, and possibly others.
+    async fn mounts(&self, query: MountQuery) -> Result<&[MountDescription], ClientError> {
+        for slot in self.selections.iter() {
+            let selection = match slot.get() {
+                Some(selection) => selection,
+                None => {
+                    let mounts = kv_mounts_in(query.send(&self.client).await)?;
+                    slot.get_or_init(|| MountSelection {
+                        query: query.clone(),
+                        mounts,
+                    })
+                }
+            };
+            // A concurrent call may have filled the slot with another query.
+            if selection.query.covers(&query) {
+                return Ok(&selection.mounts);
+            }
+        }
+        if let Some(mounts) = self.all_mounts.get() {
             return Ok(mounts);
         }
-        let mut mounts = match self.client.mounts(None).await {
-            // The command's own request reports a denial better, and an old node serves only the default mount.
-            Err(ClientError::Denied(_) | ClientError::NotFound(_)) => Vec::new(),
-            Err(error) if error.needs_newer_node() => Vec::new(),
-            mounts => mounts?,
-        };
-        mounts.retain(|mount| mount.kv_version.is_some());
-        Ok(self.mounts.get_or_init(|| mounts))
+        let mounts = kv_mounts_in(self.client.mounts(None).await)?;
+        Ok(self.all_mounts.get_or_init(|| mounts))
     }
 
     async fn credential(&self) -> Result<CredentialKind, ClientError> {
@@ -390,7 +433,8 @@ impl Resolver {
         if !self.may_have_mount(text) {
             return Ok(None);
         }
-        Ok(meaning_among(self.mounts().await?, &self.base, text))
+        let mounts = self.mounts(self.query_for(text)).await?;
+        Ok(meaning_among(mounts, &self.base, text))
     }
 
     /// Looks a name up. It sends no request that would be denied, or would spend a use of a limited token.
@@ -420,8 +464,12 @@ impl Resolver {
         kind: NameKind,
     ) -> Result<Presence, ClientError> {
         let credential = self.credential().await?;
+        let query = match location.is_default() {
+            true => MountQuery::default().with_accessor(DEFAULT_ACCESSOR),
+            false => MountQuery::default().with_path(&location.to_string()),
+        };
         let is_visible = self
-            .mounts()
+            .mounts(query)
             .await?
             .iter()
             .any(|mount| super::selects(location, mount));
@@ -498,6 +546,19 @@ impl Resolver {
         words.extend(Some(meaning.name).filter(|name| !name.is_empty()));
         words.into_iter().map(shell_word).collect::<Vec<_>>().join(" ")
     }
+}
+
+fn kv_mounts_in(
+    response: Result<Vec<MountDescription>, ClientError>,
+) -> Result<Vec<MountDescription>, ClientError> {
+    let mut mounts = match response {
+        // The command's own request reports a denial better, and an old node serves only the default mount.
+        Err(ClientError::Denied(_) | ClientError::NotFound(_)) => Vec::new(),
+        Err(error) if error.needs_newer_node() => Vec::new(),
+        mounts => mounts?,
+    };
+    mounts.retain(|mount| mount.kv_version.is_some());
+    Ok(mounts)
 }
 
 fn location_of(mount: &MountDescription) -> Location {

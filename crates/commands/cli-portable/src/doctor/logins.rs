@@ -10,6 +10,7 @@ use super::{
 use crate::{
     CliError,
     connection::{Connection, now_ms},
+    location::auth_mounts,
     output::Format,
 };
 use conclave_cli_connection::vault::{NamespaceArgs, VaultRequest, VaultSession};
@@ -149,14 +150,14 @@ async fn check_group_ages(session: &VaultSession, namespace: &str) -> Vec<Findin
     findings
 }
 
-/// All mounts, and the client of a node that can list them.
+/// The auth methods, and the client of a node that can list them. Every namespace has the token auth method.
 async fn list_mounts<'a>(
     facts: &'a ClusterFacts,
     report: &mut Report,
 ) -> Option<(&'a Client, Vec<MountDescription>)> {
     let mut failure = None;
     for node in facts.unsealed() {
-        match node.client.mounts(None).await {
+        match auth_mounts(&node.client).await {
             Ok(mounts) => return Some((&node.client, mounts)),
             Err(error) if error.needs_newer_node() => {}
             Err(error) => failure = Some(error),

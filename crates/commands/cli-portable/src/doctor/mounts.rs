@@ -1,6 +1,7 @@
 //! Checks that Vault's clients find the default mount at `secret/`, and no other. It reports nothing if so.
 
 use super::report::{Check, Finding, Report};
+use crate::location::MountQuery;
 use conclave_client::{Client, views::MountDescription};
 use conclave_proto::views::DEFAULT_ACCESSOR;
 
@@ -8,8 +9,11 @@ const MANUAL: &str = "See the page \"The default mount\" in the manual.";
 
 /// It needs no permission, because every command's notice about the two mounts refers to it.
 pub(super) async fn check(client: &Client, is_operator: bool, report: &mut Report) {
+    let query = MountQuery::default()
+        .with_path("secret/")
+        .with_accessor(DEFAULT_ACCESSOR);
     // The other checks report why this can fail.
-    let mounts = client.mounts(None).await.unwrap_or_default();
+    let mounts = query.send(client).await.unwrap_or_default();
     let Some(other) = mounts.iter().find(|mount| mount.displaces_default()) else {
         return;
     };

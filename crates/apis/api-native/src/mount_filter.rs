@@ -1,0 +1,125 @@
+//! The filters of `mounts/list`, which find mounts without visiting the others. They are in the query string, because an
+//! older node rejects a body with an unknown field.
+
+use super::{
+    call::{Call, query_flag},
+    errors::NativeError,
+};
+use conclave_api::query::Query;
+use conclave_identity::PreconditionGranularity;
+use conclave_proto::messages::ErrorCode;
+use conclave_service::{
+    mounts::{Engine, LocatedMount, Namespace},
+    operations::OperationError,
+};
+use hyper::Uri;
+use std::sync::Arc;
+
+/// The most paths and accessors in one request.
+const NAMES_MAX: usize = 16;
+
+/// A selection of the mounts at or below a namespace. It is independent of the caller's permissions.
+pub(super) enum MountFilter {
+    All,
+    /// The mounts that contain one of the paths, or have one of the accessors.
+    Named {
+        paths: Vec<String>,
+        accessors: Vec<String>,
+    },
+    AuthMethods,
+    WithoutTypes(Vec<String>),
+    /// The mounts of the namespace's descendants.
+    Descendants,
+    /// One built-in mount of each descendant.
+    OnePerDescendant,
+}
+
+impl MountFilter {
+    pub(super) fn parse(uri: &Uri) -> Result<Self, NativeError> {
+        let query = Query::parse(uri.query().unwrap_or_default());
+        let values = |name: &'static str| query.values(name).map(str::to_owned).collect::<Vec<_>>();
+        let (paths, accessors, types) = (values("path"), values("accessor"), values("without_type"));
+        let invalid =
+            |reason: &str| NativeError::new(ErrorCode::InvalidRequest, format!("invalid request: {reason}"));
+        let name_count = paths.len() + accessors.len();
+        match (name_count, query_flag(uri, "auth_only")?, types.is_empty()) {
+            (0, false, true) => Ok(Self::All),
+            (0, true, true) => Ok(Self::AuthMethods),
+            (0, false, false) => Ok(Self::WithoutTypes(types)),
+            (1..=NAMES_MAX, false, true) => Ok(Self::Named { paths, accessors }),
+            (_, false, true) => Err(invalid(&format!(
+                "at most {NAMES_MAX} paths and accessors are allowed"
+            ))),
+            _ => Err(invalid(
+                "auth_only and without_type cannot be combined with another filter",
+            )),
+        }
+    }
+
+    /// The selected mounts at or below `top`, ordered by namespace and path.
+    pub(super) async fn select(
+        &self,
+        call: &Call,
+        top: &Namespace,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        let (app, deadline) = (&call.app, call.app.deadline());
+        let mut mounts = Vec::new();
+        if !matches!(self, Self::Descendants | Self::OnePerDescendant) {
+            mounts = self.select_in(call, top).await?;
+        }
+        if !matches!(self, Self::Named { accessors, .. } if accessors.is_empty()) {
+            for namespace in app.mounts.namespaces(top, deadline).await? {
+                mounts.extend(self.select_in(call, &namespace).await?);
+            }
+        }
+        if let Self::Named { paths, .. } = self {
+            // Mounts and namespaces do not overlap, so at most one mount contains a path.
+            for path in paths {
+                let granularity = PreconditionGranularity::Namespaces;
+                let resolution = app
+                    .mounts
+                    .find_local(top.path.as_str(), path, granularity, deadline)
+                    .await?;
+                mounts.extend(resolution.and_then(|resolution| resolution.mounted));
+            }
+            mounts.sort_by(|a, b| (&a.namespace.path, &a.path).cmp(&(&b.namespace.path, &b.path)));
+            mounts.dedup_by(|a, b| a.namespace.path == b.namespace.path && a.path == b.path);
+        }
+        Ok(mounts)
+    }
+
+    /// The selected mounts of one namespace, except those that are selected by path.
+    async fn select_in(
+        &self,
+        call: &Call,
+        namespace: &Namespace,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        let (mounts, deadline) = (&call.app.mounts, call.app.deadline());
+        match self {
+            Self::All | Self::Descendants => mounts.all(namespace, deadline).await,
+            Self::Named { accessors, .. } if accessors.is_empty() => Ok(Vec::new()),
+            Self::Named { accessors, .. } => {
+                let by_accessor = mounts.by_accessor(namespace, deadline).await?;
+                Ok(accessors
+                    .iter()
+                    .filter_map(|accessor| by_accessor.get(accessor).cloned())
+                    .collect())
+            }
+            Self::AuthMethods => {
+                // Only its path shows whether a mount of an unsupported type is an auth method.
+                let is_match = |engine: Engine| engine.is_login() || engine == Engine::Unsupported;
+                let mut methods = mounts.of_type(namespace, is_match, deadline).await?;
+                methods.retain(|mount| mount.path.starts_with("auth/"));
+                Ok(methods)
+            }
+            Self::WithoutTypes(types) => {
+                let is_match = |engine: Engine| !types.iter().any(|name| name == engine.name());
+                mounts.of_type(namespace, is_match, deadline).await
+            }
+            Self::OnePerDescendant => {
+                let is_match = |engine: Engine| engine == Engine::System;
+                mounts.of_type(namespace, is_match, deadline).await
+            }
+        }
+    }
+}
