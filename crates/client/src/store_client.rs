@@ -305,11 +305,11 @@ impl StoreClient {
         options: PutOptions,
     ) -> Result<VersionWritten, ClientError> {
         // An old node rejects the route without reading the body, and a large upload can then break before the response is
-        // read. Listing the mounts finds such a node first, without an audit entry.
+        // read. Looking up the mount finds such a node first, without an audit entry.
         if value.len() > UNPROBED_VALUE_BYTES_MAX
             && options.cas.is_none()
             && self.location.is_default()
-            && let Err(error) = self.client.mounts(None).await
+            && let Err(error) = self.client.look_up_default_mount().await
         {
             if error.needs_newer_node() {
                 return self.put_through_setec(name, value, options.activate).await;

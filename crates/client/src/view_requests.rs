@@ -2,8 +2,8 @@
 
 use super::{Client, ClientError, store_client::explain_unknown_route};
 use conclave_proto::views::{
-    CallerDescription, GetPolicy, GrantList, MountDescription, MountList, NamespaceDescription,
-    NamespaceList, NamespaceRequest, PolicyDescription, PolicyList,
+    CallerDescription, DEFAULT_ACCESSOR, GetPolicy, GrantList, MountDescription, MountList,
+    NamespaceDescription, NamespaceList, NamespaceRequest, PolicyDescription, PolicyList,
 };
 
 impl Client {
@@ -22,6 +22,12 @@ impl Client {
             .read_new_route("mounts/list", &in_namespace(namespace))
             .await?;
         Ok(list.mounts)
+    }
+
+    /// A cheap request that fails on a node older than 0.3.
+    pub(super) async fn look_up_default_mount(&self) -> Result<MountList, ClientError> {
+        let route = format!("mounts/list?accessor={DEFAULT_ACCESSOR}");
+        self.read_new_route(&route, &in_namespace(None)).await
     }
 
     /// Lists the descendants of a namespace in which [`Self::mounts`] shows a mount.
