@@ -112,7 +112,8 @@ pub(super) async fn check(
             count => format!("{} and {count} more", members[0]),
         };
         let reason = format!(
-            "the membership of {members} changed too, and belongs to the group; undo that with `{command}`"
+            "the membership of {members} changed too, and belongs to the group; `{command}` undoes it, together with the \
+             group's other changes"
         );
         report.obstacles.push(obstacle(&format!("group {group}"), reason));
     }

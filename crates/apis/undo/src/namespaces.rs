@@ -24,15 +24,15 @@ const LISTED_MAX: usize = 10_000;
 const REPLACED: &str = "it was deleted since that time, and a new one at its path has none of its data. `conclave namespace \
                         deleted` shows the ID for `conclave namespace restore`, which needs the path to be free";
 const UNPROVEN: &str = "it was deleted since that time, and the restored one may be another that had this path. Check its \
-                        contents, and whether `conclave namespace deleted` still lists the path";
+                        contents, and whether `conclave namespace deleted` still lists the path. `conclave undo CHANGE` \
+                        undoes single changes in it";
 
 type NamespaceEntry = Entry<ConfigurationEvent>;
 
-/// Lists an obstacle unless the selected namespace, its ancestors and the namespaces among `selected` are those of that time.
-pub(super) async fn check(
+/// Lists an obstacle unless the selected namespace and its ancestors are those of that time.
+pub(super) async fn check_location(
     api: &Api,
     request: &UndoRequest,
-    selected: &[NamespaceEntry],
     to_ms: u64,
     report: &mut UndoReport,
 ) -> Result<(), TaskError> {
@@ -53,7 +53,17 @@ pub(super) async fn check(
             parent = path;
         }
     }
-    // The plan compares only their metadata, and lists those that are still deleted.
+    Ok(())
+}
+
+/// Lists an obstacle for each namespace among `selected` that is not the one of that time. The plan compares only their
+/// metadata, and lists those that are still deleted.
+pub(super) async fn check_children(
+    api: &Api,
+    selected: &[NamespaceEntry],
+    to_ms: u64,
+    report: &mut UndoReport,
+) -> Result<(), TaskError> {
     let mut returned = BTreeSet::new();
     for entry in selected.iter().filter(|entry| entry.event.kind == "namespace") {
         let Some(parent) = &entry.event.namespace else {

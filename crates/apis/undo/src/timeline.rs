@@ -23,6 +23,7 @@ const EVENTS_MAX: usize = 100_000;
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// The objects that an undo concerns.
+#[derive(Default)]
 pub(super) struct Timelines {
     pub(super) secrets: Vec<Timeline<SecretEvent>>,
     pub(super) objects: Vec<Timeline<ConfigurationEvent>>,
@@ -97,8 +98,9 @@ impl Timelines {
         let Some(since_ms) = request.to_ms.or(starts.into_iter().flatten().min()) else {
             let change = change.unwrap_or_default();
             return Err(TaskError::not_found(format!(
-                "no change {change} was found among the selected objects that you may see; if it changed others, ask \
-                 someone who may read them, or who has `audit`. `conclave history retention` shows how long changes are kept"
+                "no change {change} was found among the selected objects that you may see; if it changed others, select \
+                 those, or ask someone who may read them or who has `audit`. `conclave history retention` shows how long \
+                 changes are kept"
             )));
         };
         let has_name = request.secrets.iter().any(|filter| filter.name.is_some())
@@ -115,10 +117,18 @@ impl Timelines {
                 .push(obstacle("objects that you may not read", reason));
         }
         selected.report_omissions(since_ms, change, report)?;
+        if let Some(to_ms) = request.to_ms {
+            let obstacle_count = report.obstacles.len();
+            namespaces::check_location(api, request, to_ms, report).await?;
+            selection::check_mount(api, request, to_ms, report).await?;
+            // The events are those of another namespace or mount, which must stay as it is.
+            if report.obstacles.len() > obstacle_count {
+                return Ok(Self::default());
+            }
+        }
         memberships::check(api, request, since_ms, report).await?;
         if let Some(to_ms) = request.to_ms {
-            namespaces::check(api, request, &selected.objects, to_ms, report).await?;
-            selection::check_mount(api, request, to_ms, report).await?;
+            namespaces::check_children(api, &selected.objects, to_ms, report).await?;
             selection::check_deleted_mounts(api, request, to_ms, report).await?;
             if starts == [None, None] && report.obstacles.is_empty() {
                 selection::require_past(to_ms)?;

@@ -191,6 +191,7 @@ async fn a_selection_that_cannot_match_is_no_success() {
     for command in [
         "namespace delete replaced --yes",
         "namespace create replaced",
+        "mount create kv --namespace replaced",
         "namespace delete restored --yes",
         "namespace restore restored",
         "api delete sys/auth/userpass --yes",
@@ -222,6 +223,18 @@ async fn a_selection_that_cannot_match_is_no_success() {
         ("--mount team", 1, "conclave mount restore kv_"),
     ] {
         admin.expect(&format!("undo --to {time} {selection} --yes"), code, &[text]);
+    }
+    for (mount, name) in [
+        ("team", "team//new"),
+        ("kv --namespace replaced", "replaced/kv//new"),
+    ] {
+        put(&admin, name, "kept");
+        admin.expect(
+            &format!("undo --to {time} --mount {mount} --delete-new --yes"),
+            1,
+            &[],
+        );
+        assert_eq!(admin.succeed(&format!("get {name}")), "kept");
     }
 }
 
