@@ -162,7 +162,7 @@ async fn a_literal_name_that_hides_a_mount_is_reported() {
     let check = |options: &str, has_warning: bool, value: &str| {
         for (line, expected) in [
             ("run OPTIONS --env A={}db -- printenv A", value),
-            ("run OPTIONS --prefix {} -- printenv DB", value),
+            ("run OPTIONS --prefix {} -- printenv db", value),
             ("export OPTIONS --prefix {}", value),
             ("import env - OPTIONS --prefix {} --dry-run", "team/kv//NEW"),
             ("share OPTIONS --secret {}db", "://"),
