@@ -153,6 +153,31 @@ async fn holders_are_shown_or_unknown() {
     assert_eq!(holders["unknown"], json!([]));
     assert_eq!(admin.json("policy holders root")["counts"], json!({}));
 
+    // The index of entities follows each write. A caller who cannot read every entity by its ID gets a scan.
+    let by_id = admin.with_rules(
+        "by-id",
+        &[("identity/entity/id/", "list"), ("identity/entity/id/*", "read")],
+    );
+    let by_name = admin.with_rules(
+        "by-name",
+        &[
+            ("identity/entity/id/", "list"),
+            ("identity/entity/name/robot", "read"),
+        ],
+    );
+    let entities = |caller: &Cli<'_>| {
+        let holders = caller.json("policy holders web");
+        let unknown = holders["unknown"].as_array().unwrap();
+        let has_unknown = unknown.iter().any(|unknown| unknown["kind"] == "entity");
+        (holders["counts"]["entity"].as_u64(), has_unknown)
+    };
+    for (policy, count) in [("other", 1), ("web", 2), ("other", 1)] {
+        admin.succeed(&format!("api write identity/entity/name/spare policies={policy}"));
+        assert_eq!(entities(&admin), (Some(count), false));
+        assert_eq!(entities(&by_id), (Some(count), false));
+        assert_eq!(entities(&by_name), (Some(1), true));
+    }
+
     let rules = [
         ("sys/policies/acl/web", "delete"),
         ("auth/machines/role/", "list"),

@@ -21,13 +21,21 @@ use conclave_proto::{
     policy_check::{PolicyHolder, PolicyHolders, UnknownHolders},
 };
 use conclave_service::{leases::Token, mounts::LocatedMount, operations::OperationError};
+use conclave_vault_permissions::identity::{
+    entity::{self, EntityKey, SharedKey},
+    search_keys,
+};
 use conclave_vault_policy::Operation;
 use std::{sync::Arc, time::Duration};
-use tokio::{task::yield_now, time::Instant};
+use tokio::{
+    task::yield_now,
+    time::{Instant, timeout_at},
+};
 
 const SHOWN_PER_KIND_MAX: usize = 100;
 const TOKENS_PER_PAGE: usize = 256;
-/// Nothing is indexed by policy, so the search reads every record. It stops before clients try another node.
+const ENTITIES_PER_PAGE: usize = 256;
+/// Only entities are indexed by policy, so the search reads every other record. It stops before clients try another node.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
 
 const DENIED: &str = "you may not list and read them all";
@@ -168,22 +176,43 @@ impl HolderSearch<'_> {
             self.add_unknown(kind, None, DENIED);
             return Ok(());
         }
+        // If the index is not ready in time, the scan reports what it cannot search as unknown.
+        let index_result = timeout_at(self.ends_at, indexed_entity_ids(call, &self.policy)).await;
+        if let Ok(Ok(Some(ids))) = index_result {
+            for (position, page) in ids.chunks(ENTITIES_PER_PAGE).enumerate() {
+                if position > 0 && !self.has_time_left(kind, None).await {
+                    break;
+                }
+                for id in page {
+                    let (home, key) = (call.namespace_path(), EntityKey::Id(id));
+                    if let Some(entity) = entity::find(&call.app, home, key, call.deadline()).await? {
+                        self.examine_entity(identity::summarize(&entity));
+                    }
+                }
+            }
+            return Ok(());
+        }
         let mut after: Option<String> = None;
         loop {
             let page = identity::entity_page(&call.app, call.namespace_path(), after.as_deref()).await?;
             after = page.picked.last().map(|entity| entity.id.clone());
             for entity in page.picked {
-                if !visibility::may_read_identity(call, kind, &entity.id, &entity.name) {
-                    self.add_unknown(kind, None, DENIED);
-                } else if entity.policies.contains(&self.policy) {
-                    let mut holder = new_holder(kind, entity.name, Some(entity.id));
-                    holder.aliases = entity.aliases.into_iter().map(|alias| alias.name).collect();
-                    self.add(holder);
-                }
+                self.examine_entity(entity);
             }
             if !page.has_more || !self.has_time_left(kind, None).await {
                 return Ok(());
             }
+        }
+    }
+
+    fn examine_entity(&mut self, entity: identity::EntitySummary) {
+        let kind = "entity";
+        if !visibility::may_read_identity(self.call, kind, &entity.id, &entity.name) {
+            self.add_unknown(kind, None, DENIED);
+        } else if entity.policies.contains(&self.policy) {
+            let mut holder = new_holder(kind, entity.name, Some(entity.id));
+            holder.aliases = entity.aliases.into_iter().map(|alias| alias.name).collect();
+            self.add(holder);
         }
     }
 
@@ -263,6 +292,26 @@ impl HolderSearch<'_> {
             (kind.to_owned(), mount.map(str::to_owned), reason.to_owned());
         self.result.unknown.push(unknown);
     }
+}
+
+/// The IDs of all entities that have a policy, in byte order. `None` unless the caller may read every entity by its ID, because
+/// the unknown holders must not depend on who has the policy.
+async fn indexed_entity_ids(call: &Call, policy: &str) -> Result<Option<Vec<String>>, OperationError> {
+    let (app, home) = (&call.app, call.namespace_path());
+    if call.bearer.acl().is_some() {
+        let all_ids = search_keys::all_ids(app, home).await?;
+        for page in all_ids.chunks(ENTITIES_PER_PAGE) {
+            for id in page {
+                if !visibility::may(call, Operation::Read, &format!("identity/entity/id/{id}")) {
+                    return Ok(None);
+                }
+            }
+            yield_now().await;
+        }
+    }
+    let mut ids = entity::ids_with_key(app, home, SharedKey::Policy(policy), usize::MAX).await?;
+    ids.sort_unstable();
+    Ok(Some(ids))
 }
 
 fn new_holder(kind: &str, name: String, id: Option<String>) -> PolicyHolder {
