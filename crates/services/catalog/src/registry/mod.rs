@@ -6,6 +6,7 @@
 //! | `record` | the `Record` trait, and a decrypted record |
 //! | `stored` | the storage layout and encryption of records |
 //! | `records` | a snapshot of one namespace's in-memory records |
+//! | `record_map` | a snapshot's map, which shares unchanged shards with earlier snapshots |
 //! | `lookup` | lookup by name, and paging of on-demand records |
 //! | `secondary_index` | finds on-demand records by keys in their contents, or in name order |
 //! | `recent_writes` | tracks recent writes, so that only changed records are reread |
@@ -33,6 +34,7 @@ mod lookup;
 mod offline;
 mod recent_writes;
 mod record;
+mod record_map;
 mod records;
 mod secondary_index;
 mod stored;

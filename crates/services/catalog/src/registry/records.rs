@@ -4,11 +4,12 @@ use super::{
     CorruptRecordError, Record,
     computed::Index,
     record::DecryptedRecord,
+    record_map::RecordMap,
     stored::{self, Layout, StoredRecord},
 };
 use conclave_cluster::{
     command::Precondition,
-    model::{NameHmac, NameKey, SecretId},
+    model::{NameKey, SecretId},
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
@@ -40,10 +41,9 @@ pub struct Records {
     /// requests are more frequent than Raft entries.
     same_after: AtomicU64,
     /// The records, by the HMAC of their names.
-    by_name: BTreeMap<NameHmac, StoredRecord>,
+    by_name: RecordMap,
     /// Whether any record was encrypted with a key that this node has not loaded.
     lack_keys: bool,
-    plaintext_bytes: usize,
     derived_cache: BoundedCache<String, Arc<dyn Any + Send + Sync>>,
     /// By the type of the value. Shared with earlier and later `Records` that have the same inputs.
     indexes: Mutex<BTreeMap<TypeId, Arc<Index>>>,
@@ -109,27 +109,16 @@ impl Records {
     /// Takes over the indexes whose inputs have not changed.
     fn inherit_indexes(&self, earlier: &Self) {
         let mut indexes = earlier.indexes().clone();
-        let mut invalidate = |record: &StoredRecord| match &record.content {
-            Ok(content) => indexes.retain(|_, index| index.kinds.iter().all(|kind| *kind != content.kind)),
-            // A damaged record could be of any kind, so it counts for all.
-            Err(_) => indexes.clear(),
-        };
-        // An unchanged record keeps its allocation from one read to the next, so one pass finds the changes.
-        let allocation = |record: &StoredRecord| record.content.as_ref().ok().map(Arc::as_ptr);
-        let mut old_records = earlier.by_name.iter().peekable();
-        for (name, record) in &self.by_name {
-            while let Some((_, removed)) = old_records.next_if(|(old_name, _)| *old_name < name) {
-                invalidate(removed);
+        let new_records = self.by_name.not_in(&earlier.by_name);
+        let old_records = earlier.by_name.not_in(&self.by_name);
+        for record in new_records.into_iter().chain(old_records) {
+            match &record.content {
+                Ok(content) => {
+                    indexes.retain(|_, index| index.kinds.iter().all(|kind| *kind != content.kind))
+                }
+                // A damaged record could be of any kind, so it counts for all.
+                Err(_) => indexes.clear(),
             }
-            match old_records.next_if(|(old_name, _)| *old_name == name) {
-                Some((_, old)) if allocation(old) == allocation(record) => continue,
-                Some((_, old)) => invalidate(old),
-                None => {}
-            }
-            invalidate(record);
-        }
-        for (_, removed) in old_records {
-            invalidate(removed);
         }
         *self.indexes() = indexes;
     }
@@ -140,12 +129,7 @@ impl Records {
 
     /// Estimates the memory of the records and their indexes.
     pub(super) fn memory_bytes(&self) -> usize {
-        EMPTY_BYTES
-            + self
-                .by_name
-                .values()
-                .map(StoredRecord::memory_bytes)
-                .sum::<usize>()
+        EMPTY_BYTES + self.by_name.memory_bytes()
     }
 
     /// Updates the snapshot to a later state. `written_secrets` must include every secret written in between.
@@ -155,7 +139,7 @@ impl Records {
             namespace: &self.namespace,
             are_many: false,
         };
-        let (mut records, mut removed_secrets) = (self.by_name.clone(), BTreeSet::new());
+        let mut records = self.by_name.clone();
         for &secret in written_secrets {
             let name_key = view.secret(&secret)?.and_then(|record| record.place);
             let is_in_store = |name_key: &NameKey| {
@@ -163,7 +147,7 @@ impl Records {
                 (name_key.namespace, name_key.store) == (counter_key.namespace, counter_key.store)
             };
             let Some(name_key) = name_key.filter(is_in_store) else {
-                removed_secrets.insert(secret);
+                records.remove_secret(secret);
                 continue;
             };
             if name_key != self.counter_key
@@ -173,7 +157,6 @@ impl Records {
                 records.insert(name_key.name, record);
             }
         }
-        records.retain(|_, record| !removed_secrets.contains(&record.secret));
         let counter = match view.secret_at(&self.counter_key)? {
             Some(counter) => Counter::read(view, counter)?,
             None => None,
@@ -192,18 +175,19 @@ impl Records {
         keyring: Arc<Keyring>,
         namespace: &NamespacePath,
         counter: Option<Counter>,
-        mut records: BTreeMap<NameHmac, StoredRecord>,
+        mut records: RecordMap,
     ) -> Self {
         // Every write of a record creates the counter. Without a counter, any row here is illegitimate.
         if counter.is_none() {
-            records.clear();
+            records = RecordMap::new();
         }
         for (secret, error) in records
-            .values()
+            .corrupt()
             .filter_map(|record| Some((record.secret, record.content.as_ref().err()?)))
         {
             tracing::error!(target: LOG_TARGET, %secret, %error, "cannot decrypt an authorization record");
         }
+        let lack_keys = records.corrupt().any(StoredRecord::lacks_keys);
         Self {
             namespace: namespace.clone(),
             counter_key: stored::counter(keyring.record_store(namespace)),
@@ -211,8 +195,7 @@ impl Records {
             counter,
             index: view.applied_index().unwrap_or(0),
             same_after: AtomicU64::new(NEVER),
-            lack_keys: records.values().any(StoredRecord::lacks_keys),
-            plaintext_bytes: records.values().map(StoredRecord::plaintext_bytes).sum(),
+            lack_keys,
             by_name: records,
             derived_cache: BoundedCache::new(DERIVED_BYTES_MAX),
             indexes: Mutex::default(),
@@ -237,7 +220,7 @@ impl Records {
             are_many: false,
         };
         let counter_key = stored::counter(keyring.record_store(namespace));
-        let (mut counter, mut records) = (None, BTreeMap::new());
+        let (mut counter, mut records) = (None, RecordMap::new());
         for (name, row) in view.list_name_keys(SYSTEM_NAMESPACE, counter_key.store)? {
             let Some(secret) = row.secret else { continue };
             let name_key = NameKey { name, ..counter_key };
@@ -318,7 +301,7 @@ impl Records {
 
     /// Whether there are no records.
     pub fn is_empty(&self) -> bool {
-        self.by_name.is_empty()
+        self.len() == 0
     }
 
     /// Returns the precondition that no record was changed, added or removed.
@@ -358,7 +341,7 @@ impl Records {
             .entry(TypeId::of::<T>())
             .or_insert_with(new)
             .clone();
-        index.get_or_build(self.plaintext_bytes, build)
+        index.get_or_build(self.by_name.plaintext_bytes(), build)
     }
 
     /// Returns a value that was derived from this snapshot and cached under `key`. Calls `make` if there is
@@ -386,6 +369,7 @@ impl Records {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_cluster::model::NameHmac;
     use conclave_raft::codec;
     use conclave_seal::DecryptError;
     use std::convert::Infallible;
@@ -402,7 +386,10 @@ mod tests {
     }
 
     fn records(stored: &[&StoredRecord]) -> Records {
-        let numbered = (0..).zip(stored);
+        let mut by_name = RecordMap::new();
+        for (number, &record) in (0..).zip(stored) {
+            by_name.insert(NameHmac([number; 16]), record.clone());
+        }
         Records {
             namespace: NamespacePath::root(),
             keyring: Arc::new(Keyring::generate()),
@@ -410,11 +397,8 @@ mod tests {
             counter: None,
             index: 0,
             same_after: AtomicU64::new(NEVER),
-            by_name: numbered
-                .map(|(number, &stored)| (NameHmac([number; 16]), stored.clone()))
-                .collect(),
+            by_name,
             lack_keys: false,
-            plaintext_bytes: 0,
             derived_cache: BoundedCache::new(0),
             indexes: Mutex::default(),
         }
