@@ -26,6 +26,7 @@ use conclave_vault::{
     identity::GroupMaxAge,
     logins::{into_operation_error, lockout::LockoutSettings},
     paths::PathParameter,
+    query,
     routes::{RouteOptions, RouteSpec},
     tokens::MAX_TTL,
 };
@@ -125,9 +126,14 @@ impl MountTable {
     async fn list(self, call: &Call) -> Result<ApiResponse, VaultError> {
         call.audit_lookup("what is mounted").await?;
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
-        let mounts = match self {
-            Self::Secrets => call.app.mounts.all(namespace, deadline).await?,
-            Self::Auth => call.app.mounts.auth_mounts(namespace, deadline).await?,
+        let mounts = match (self, query::parameter(call.query(), "mount")) {
+            (Self::Secrets, None) => call.app.mounts.all(namespace, deadline).await?,
+            (Self::Secrets, Some(path)) => {
+                let path = self.path(&path);
+                let located_mount = call.app.mounts.at_path(namespace, &path, deadline).await?;
+                located_mount.into_iter().collect()
+            }
+            (Self::Auth, _) => call.app.mounts.auth_mounts(namespace, deadline).await?,
         };
         let mut views = Map::new();
         for located_mount in mounts {

@@ -1,7 +1,10 @@
 //! Resolves the other names that are printed for a mount: its accessor, and its path from the root namespace.
 
 use crate::mount_table::MountPath;
-use conclave_cli_connection::vault::{Lookup, NamespaceArgs, VaultSession};
+use conclave_cli_connection::{
+    location::MountQuery,
+    vault::{Lookup, NamespaceArgs, VaultSession},
+};
 use conclave_cli_io::{CliError, output::Format};
 use conclave_client::ClientError;
 use conclave_proto::views::DEFAULT_ACCESSOR;
@@ -31,11 +34,18 @@ pub(crate) async fn resolve(
         has_name && (!is_auth || mount.path.starts_with("auth/"))
     };
     let find = async |session: &VaultSession| {
-        let mounts = match session.client().mounts(session.namespace()).await {
+        let query = MountQuery::default()
+            .with_path(&format!("{text}/"))
+            .with_accessor(text);
+        let mut mounts = match query.send(session.client()).await {
             Err(error @ ClientError::Unavailable(_)) => return Err(error.into()),
             // The command's own request reports a missing permission or namespace.
             mounts => mounts.unwrap_or_default(),
         };
+        if let Some(namespace) = session.namespace() {
+            let prefix = format!("{namespace}/");
+            mounts.retain(|mount| mount.namespace == namespace || mount.namespace.starts_with(&prefix));
+        }
         let mount = match mounts.into_iter().find(is_named) {
             Some(mount) => Some((mount.namespace, mount.path)),
             // A token that only administers a mount finds it in the table, but not in that list.

@@ -97,7 +97,12 @@ impl MountPath {
 
     /// Reads the mount from its table, or otherwise from its own route.
     pub(crate) async fn look_up(&self, session: &VaultSession) -> Result<Lookup<MountEntry>, CliError> {
-        let table = session.look_up::<BTreeMap<String, MountEntry>>(VaultRequest::read(self.table_route()));
+        let mut request = VaultRequest::read(self.table_route());
+        if !self.is_auth {
+            // A node of release 0.4 ignores the filter, and returns the whole table.
+            request = request.query("mount", &self.name);
+        }
+        let table = session.look_up::<BTreeMap<String, MountEntry>>(request);
         if let Lookup::Found(mut table) = table.await? {
             return Ok(table
                 .remove(&format!("{}/", self.name))

@@ -261,6 +261,14 @@ pub async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescrip
     mounts
 }
 
+/// The KV mount that `location` selects. `None` if the caller cannot see it, or if the request fails.
+pub async fn selected_kv_mount(client: &Client, location: &Location) -> Option<MountDescription> {
+    let mounts = MountQuery::for_location(location).send(client).await.ok()?;
+    mounts
+        .into_iter()
+        .find(|mount| mount.kv_version.is_some() && selects(location, mount))
+}
+
 /// A mount's path from the root namespace, with a trailing slash.
 pub fn full_path(mount: &MountDescription) -> String {
     match mount.namespace.as_str() {

@@ -4,7 +4,7 @@ use crate::CONCURRENCY;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_cli_connection::{
     connection::{Connection, is_invalid_token},
-    location::{LocationArgs, NameKind, Resolver, kv_mounts, printed, selects},
+    location::{LocationArgs, NameKind, Resolver, printed, selected_kv_mount, selects},
 };
 use conclave_cli_io::{CliError, output::Format, progress::Progress};
 use conclave_client::{
@@ -128,10 +128,9 @@ impl Scope {
     pub(crate) async fn shares_mount(&self, other: &Self) -> bool {
         let (own, other) = (self.store.location(), other.store.location());
         own == other
-            || kv_mounts(&self.client, own)
+            || selected_kv_mount(&self.client, own)
                 .await
-                .iter()
-                .any(|mount| selects(own, mount) && selects(other, mount))
+                .is_some_and(|mount| selects(other, &mount))
     }
 
     /// A token that runs out while a request waits is denied like one without permission. This tells the two apart.
@@ -148,11 +147,8 @@ impl Scope {
 
     /// Whether its mount is known to be KV v1, where a deletion is final.
     pub(crate) async fn lacks_versions(&self) -> bool {
-        let location = self.store.location();
-        let mounts = kv_mounts(&self.client, location).await;
-        mounts
-            .iter()
-            .any(|mount| selects(location, mount) && mount.kv_version == Some(1) && !mount.is_default)
+        let mount = selected_kv_mount(&self.client, self.store.location()).await;
+        mount.is_some_and(|mount| mount.kv_version == Some(1) && !mount.is_default)
     }
 
     /// Describes all secrets. A directory that is only partly visible is an error, because the command would miss some.

@@ -24,6 +24,11 @@ async fn a_mount_is_created_tuned_moved_and_removed() {
         json!({"max_versions": 3, "delete_version_after": "1h30m0s", "cas_required": false})
     );
     assert_eq!(shown["mount"]["description"], "second");
+    let table = admin.succeed("api read sys/mounts mount=team/kv --json");
+    assert!(
+        table.contains("team/kv/") && !table.contains("secret/"),
+        "{table}"
+    );
 
     admin.expect("mount move team/kv payments", 2, &["--yes"]);
     admin.succeed("mount move team/kv payments --yes");

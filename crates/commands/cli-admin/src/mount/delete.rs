@@ -6,7 +6,10 @@ use crate::{
     text::{count, if_it_existed, in_namespace},
 };
 use clap::Args;
-use conclave_cli_connection::vault::{Lookup, VaultRequest, VaultSession};
+use conclave_cli_connection::{
+    location::MountQuery,
+    vault::{Lookup, VaultRequest, VaultSession},
+};
 use conclave_cli_io::{CliError, if_exists::IfExists, input::Confirmation, output::Format};
 use conclave_client::store::{ListSecrets, Location};
 use conclave_proto::kinds::EngineKind;
@@ -124,10 +127,9 @@ async fn is_default_mount(session: &VaultSession, path: &MountPath) -> bool {
     if session.namespace().is_some() {
         return false;
     }
-    let (mounts, path) = (
-        session.client().mounts(None).await.unwrap_or_default(),
-        path.to_string(),
-    );
+    let path = path.to_string();
+    let query = MountQuery::default().with_path(&path);
+    let mounts = query.send(session.client()).await.unwrap_or_default();
     let mount = mounts
         .iter()
         .find(|mount| mount.namespace.is_empty() && mount.path == path);

@@ -12,6 +12,7 @@ use crate::{
 use clap::{ArgGroup, Args, Subcommand, builder::PossibleValuesParser, value_parser};
 use conclave_cli_connection::{
     connection::Connection,
+    location::MountQuery,
     vault::{NamespaceArgs, VaultRequest, VaultSession},
 };
 use conclave_cli_history::ObjectHistory;
@@ -269,7 +270,8 @@ fn warn_if_split(mounts: &[MountDescription], format: Format) {
 /// Names both mounts if `path` is `secret/`, and the default mount is another one.
 async fn check_split(session: &VaultSession, path: &MountPath, format: Format) {
     if session.namespace().is_none() && path.to_string() == "secret/" {
-        warn_if_split(&session.client().mounts(None).await.unwrap_or_default(), format);
+        let query = MountQuery::default().with_path("secret/");
+        warn_if_split(&query.send(session.client()).await.unwrap_or_default(), format);
     }
 }
 

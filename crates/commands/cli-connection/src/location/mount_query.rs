@@ -3,8 +3,10 @@
 
 use conclave_client::{
     Client, ClientError, KeyedClient,
+    store::Location,
     views::{MountDescription, MountList},
 };
+use conclave_proto::views::DEFAULT_ACCESSOR;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -16,6 +18,14 @@ pub struct MountQuery {
 }
 
 impl MountQuery {
+    /// Selects the mount of a location.
+    pub(super) fn for_location(location: &Location) -> Self {
+        match location.is_default() {
+            true => Self::default().with_accessor(DEFAULT_ACCESSOR),
+            false => Self::default().with_path(&location.to_string()),
+        }
+    }
+
     /// Adds the mount whose full path is a prefix of `path`.
     pub fn with_path(mut self, path: &str) -> Self {
         // A mount's path ends in a slash and has no empty segment, so the rest need not be in the URL.

@@ -464,10 +464,7 @@ impl Resolver {
         kind: NameKind,
     ) -> Result<Presence, ClientError> {
         let credential = self.credential().await?;
-        let query = match location.is_default() {
-            true => MountQuery::default().with_accessor(DEFAULT_ACCESSOR),
-            false => MountQuery::default().with_path(&location.to_string()),
-        };
+        let query = MountQuery::for_location(location);
         let is_visible = self
             .mounts(query)
             .await?
