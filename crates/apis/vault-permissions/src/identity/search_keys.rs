@@ -1,8 +1,9 @@
-//! Narrows a search for entities by whole names or email addresses to a few candidates, and finds the disabled entities,
+//! Narrows a search for entities by names, email addresses or parts of them to a few candidates, and finds the disabled entities,
 //! with the in-memory index.
 
 use super::entity::{self, DIRECTORY, Entity, EntityKey, audit_alias, fold_case};
 use conclave_api::AppState;
+use conclave_catalog::registry::Registry;
 use conclave_proto::{
     kinds::AuthKind,
     tasks::people::{LoginMetadata, Person, PersonLogin},
@@ -29,7 +30,7 @@ impl Entity {
     }
 
     /// The keys of all its names and identifiers. To save memory, it omits a lowercase ID and a generated name, which
-    /// [`candidates`] looks up directly. A disabled entity has one more key.
+    /// [`candidates`] looks up directly. A disabled entity has one more key. The text for [`partial_candidates`] omits nothing.
     pub(super) fn search_keys(&self) -> BTreeSet<String> {
         let mut person = Person::of_entity(&self.id, &self.name, &self.metadata, false);
         for alias in &self.aliases {
@@ -47,7 +48,13 @@ impl Entity {
         names.extend(self.verified_names().map(str::to_owned));
         names.extend(self.identifiers());
         names.extend((self.id != fold_case(&self.id)).then(|| self.id.clone()));
-        let keys = names.iter().map(|name| search_key(&fold_case(name)));
+        let all_names = names.iter().chain([&self.name, &self.id]);
+        let lines: BTreeSet<String> = all_names.map(|name| fold_case(name)).collect();
+        let text_key = Registry::text_key(&Vec::from_iter(lines).join("\n"));
+        let keys = names
+            .iter()
+            .map(|name| search_key(&fold_case(name)))
+            .chain([text_key]);
         keys.chain(self.is_disabled.then(|| DISABLED_KEY.to_owned()))
             .collect()
     }
@@ -94,6 +101,28 @@ pub async fn candidates(
     Ok((entities.len() < limit).then(|| entities.into_values().collect()))
 }
 
+/// The IDs of a superset of the entities with one of the lowercase `texts` anywhere in a name, ID or identifier, each with
+/// `true`. With `includes_others`, also all other IDs, each with `false`. The order and `after` are those of [`entity::page`].
+pub async fn partial_candidates(
+    app: &AppState,
+    home: &NamespacePath,
+    texts: &[String],
+    includes_others: bool,
+    after: Option<&str>,
+) -> Result<Vec<(String, bool)>, OperationError> {
+    let (registry, after) = (
+        app.operations.registry(),
+        after.map(|id| EntityKey::Id(id).path()),
+    );
+    let mut entries = registry
+        .search_texts::<Entity>(home, texts, includes_others, after.as_deref(), app.deadline())
+        .await?;
+    for (path, _) in &mut entries {
+        path.replace_range(..=DIRECTORY.len(), "");
+    }
+    Ok(entries)
+}
+
 /// The IDs of a namespace's disabled entities, in byte order.
 pub async fn disabled_ids(app: &AppState, home: &NamespacePath) -> Result<Vec<String>, OperationError> {
     let registry = app.operations.registry();
@@ -138,5 +167,17 @@ mod tests {
             assert!(keys.contains(&search_key(text)), "{text}");
         }
         assert!(!keys.contains(&search_key(&entity.name)));
+        let prefix = Registry::text_key("");
+        let text = keys.iter().find(|key| key.starts_with(&prefix)).expect("a text");
+        for part in [
+            "subject",
+            "ada@a.example",
+            "former",
+            "cn:ada",
+            entity.name.as_str(),
+            entity.id.as_str(),
+        ] {
+            assert!(text.contains(&fold_case(part)), "{part}");
+        }
     }
 }

@@ -265,6 +265,27 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
         let readable_entities = entities.iter().filter(|entity| may_read(&entity.id));
         key_info.extend(readable_entities.filter_map(|entity| select(entity)));
         None
+    } else if !is_exact && prefixes.is_empty() && !texts.iter().any(String::is_empty) {
+        // The pages and counts are those of the scan, but only candidates are decrypted.
+        let entries =
+            search_keys::partial_candidates(&call.app, home, &texts, acl.is_some(), after.as_deref()).await?;
+        let mut last_id = None;
+        for (id, is_candidate) in entries {
+            if !may_read(&id) {
+                unreadable += 1;
+            } else if is_candidate {
+                match people.entity(EntityKey::Id(&id)).await {
+                    Ok(Some(entity)) => key_info.extend(select(&entity)),
+                    Ok(None) | Err(OperationError::Damaged(_)) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            if bounds.is_reached(key_info.len()) {
+                last_id = Some(id);
+                break;
+            }
+        }
+        last_id
     } else {
         'scan: loop {
             let page = entity::page(

@@ -10,7 +10,7 @@ use crate::{
     search::{self, SearchBounds},
 };
 use conclave_api::ApiResponse;
-use conclave_catalog::registry::Record;
+use conclave_catalog::registry::{Page, Record};
 use conclave_service::operations::OperationError;
 use conclave_vault_policy::{Acl, Operation};
 use serde_json::json;
@@ -37,19 +37,21 @@ pub async fn list_users<R: Record>(call: Call) -> Result<ApiResponse, VaultError
     let (mut keys, mut after) = (Vec::new(), bounds.after.clone());
     let next = 'scan: loop {
         let cursor = after.as_deref().map(|name| record_name(&call.address, name));
-        let pick = |name: &str, _| Some(name.split_once('/')?.1.to_owned());
         let registry = call.app.operations.registry();
-        let page = registry.page::<R, _>(
-            home,
-            accessor,
-            cursor.as_deref(),
-            USERS_PER_READ,
-            pick,
-            call.deadline(),
-        );
-        let page = page.await.map_err(OperationError::from)?;
+        let (cursor, deadline) = (cursor.as_deref(), call.deadline());
+        let page = if text.is_empty() {
+            let pick = |name: &str, _| Some(name.split_once('/')?.1.to_owned());
+            let page = registry.page::<R, _>(home, accessor, cursor, USERS_PER_READ, pick, deadline);
+            page.await.map_err(OperationError::from)?
+        } else {
+            let names = registry.names_containing::<R>(home, accessor, &text, cursor, deadline);
+            Page {
+                picked: names.await.map_err(OperationError::from)?,
+                has_more: false,
+            }
+        };
         for name in &page.picked {
-            if name.contains(&text) && entity_of_alias(&call.app, home, accessor, name).await?.is_none() {
+            if entity_of_alias(&call.app, home, accessor, name).await?.is_none() {
                 keys.push(name.clone());
             }
             if bounds.is_reached(keys.len()) {

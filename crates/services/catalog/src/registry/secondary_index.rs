@@ -1,4 +1,4 @@
-//! Finds on-demand records by keys in their contents or in name order, without reading all of them for each request.
+//! Finds on-demand records by keys, by part of a text or in name order, without reading all of them for each request.
 //!
 //! An index exists only in a node's memory. Its first use reads every record of the kind, and later uses only those that
 //! were written since, unless [`RecentWrites`](super::recent_writes::RecentWrites) no longer reaches back that far.
@@ -54,6 +54,7 @@ pub(super) const BYTES_MAX: usize = 512 << 20;
 /// Estimated memory for one key of one record, and for a record without its keys.
 const KEY_BYTES: usize = 64;
 const RECORD_BYTES: usize = 192;
+const TEXT_KEY_PREFIX: &str = "text/";
 /// Decrypting a record costs about as much as checking this many written secrets.
 const WRITES_PER_RECORD: usize = 4;
 
@@ -62,14 +63,28 @@ const WRITES_PER_RECORD: usize = 4;
 pub(super) struct SecondaryIndex {
     /// The Raft index as of which it is complete. `None` until it is built.
     applied_index: Option<u64>,
-    /// The name and the keys of each record that `by_key` or `by_name` has.
-    records: BTreeMap<SecretId, (String, Vec<NameHmac>)>,
+    /// Each record that has a key or a text, or is in `by_name`.
+    records: BTreeMap<SecretId, IndexEntry>,
     by_key: BTreeMap<NameHmac, BTreeSet<SecretId>>,
     by_name: BTreeMap<String, SecretId>,
     key_count: usize,
+    text_bytes: usize,
+}
+
+struct IndexEntry {
+    name: String,
+    /// Its position in the order of [`Registry::page`].
+    name_hmac: NameHmac,
+    keys: Vec<NameHmac>,
+    text: String,
 }
 
 impl Registry {
+    /// The index key that gives a record a text for [`Self::search_texts`]. It is not hashed.
+    pub fn text_key(text: &str) -> String {
+        format!("{TEXT_KEY_PREFIX}{text}")
+    }
+
     /// The names of up to `limit` records that have a key, in this node's applied state and in an arbitrary but stable
     /// order.
     pub async fn names_with_key<R: IndexedRecord>(
@@ -79,6 +94,36 @@ impl Registry {
         limit: usize,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
+        let (index, keyring) = self.index_by_key::<R>(namespace, deadline).await?;
+        let key = hash(Layout::of::<R>(&keyring, namespace), key);
+        let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
+        Ok(secrets.map(|secret| index.records[secret].name.clone()).collect())
+    }
+
+    /// The names of the records whose [text](Self::text_key) contains one of `parts`, each with `true`. With
+    /// `includes_others`, also the other indexed records, each with `false`. The order and `after` are those of
+    /// [`Self::page`].
+    pub async fn search_texts<R: IndexedRecord>(
+        &self,
+        namespace: &NamespacePath,
+        parts: &[String],
+        includes_others: bool,
+        after: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Vec<(String, bool)>, RegistryError> {
+        let (index, keyring) = self.index_by_key::<R>(namespace, deadline).await?;
+        let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
+        Ok(index.pick_in_page_order(after, |entry| {
+            let is_match = parts.iter().any(|part| entry.text.contains(part.as_str()));
+            (is_match || includes_others).then(|| (entry.name.clone(), is_match))
+        }))
+    }
+
+    async fn index_by_key<R: IndexedRecord>(
+        &self,
+        namespace: &NamespacePath,
+        deadline: Instant,
+    ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let id = IndexId {
             namespace: namespace.clone(),
@@ -87,10 +132,7 @@ impl Registry {
             is_by_name: false,
         };
         let keys_of: KeysOf = |stored_record| Some(stored_record.record::<R>().ok()?.index_keys());
-        let (index, keyring) = self.current_index(id, keys_of, deadline).await?;
-        let key = hash(Layout::of::<R>(&keyring, namespace), key);
-        let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
-        Ok(secrets.map(|secret| index.records[secret].0.clone()).collect())
+        self.current_index(id, keys_of, deadline).await
     }
 
     /// Up to `limit` names in a folder that follow `after` in byte order, in this node's applied state. Both they and
@@ -103,6 +145,37 @@ impl Registry {
         limit: usize,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
+        let (index, _) = self.index_by_name::<R>(namespace, folder, deadline).await?;
+        let range = (Bound::Excluded(format!("{folder}/{after}")), Bound::Unbounded);
+        let names = index.by_name.range::<String, _>(range).take(limit);
+        let names = names.filter_map(|(name, _)| Some(name.split_once('/')?.1.to_owned()));
+        Ok(names.collect())
+    }
+
+    /// The names in a folder that contain `part`, without the folder and its slash. The order and `after`, which has the
+    /// folder, are those of [`Self::page`].
+    pub async fn names_containing<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folder: &str,
+        part: &str,
+        after: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Vec<String>, RegistryError> {
+        let (index, keyring) = self.index_by_name::<R>(namespace, folder, deadline).await?;
+        let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
+        Ok(index.pick_in_page_order(after, |entry| {
+            let (_, name) = entry.name.split_once('/')?;
+            name.contains(part).then(|| name.to_owned())
+        }))
+    }
+
+    async fn index_by_name<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folder: &str,
+        deadline: Instant,
+    ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let id = IndexId {
             namespace: namespace.clone(),
@@ -111,11 +184,7 @@ impl Registry {
             is_by_name: true,
         };
         let keys_of: KeysOf = |stored_record| stored_record.record::<R>().is_ok().then(Vec::new);
-        let (index, _) = self.current_index(id, keys_of, deadline).await?;
-        let range = (Bound::Excluded(format!("{folder}/{after}")), Bound::Unbounded);
-        let names = index.by_name.range::<String, _>(range).take(limit);
-        let names = names.filter_map(|(name, _)| Some(name.split_once('/')?.1.to_owned()));
-        Ok(names.collect())
+        self.current_index(id, keys_of, deadline).await
     }
 
     /// Locks an index and brings it up to this node's applied state.
@@ -186,6 +255,21 @@ impl Source {
 }
 
 impl SecondaryIndex {
+    fn pick_in_page_order<T>(
+        &self,
+        after: Option<NameHmac>,
+        pick: impl Fn(&IndexEntry) -> Option<T>,
+    ) -> Vec<T> {
+        let mut values: Vec<(NameHmac, T)> = self
+            .records
+            .values()
+            .filter(|entry| Some(entry.name_hmac) > after)
+            .filter_map(|entry| Some((entry.name_hmac, pick(entry)?)))
+            .collect();
+        values.sort_unstable_by_key(|(name_hmac, _)| *name_hmac);
+        values.into_iter().map(|(_, value)| value).collect()
+    }
+
     fn rebuild(&mut self, view: &StateView, source: &Source) -> io::Result<()> {
         let (layout, id) = (source.layout(), &source.id);
         *self = Self::default();
@@ -234,23 +318,37 @@ impl SecondaryIndex {
         else {
             return;
         };
-        let keys: Vec<NameHmac> = keys.iter().map(|key| hash(source.layout(), key)).collect();
+        let text: String = keys
+            .iter()
+            .filter_map(|key| key.strip_prefix(TEXT_KEY_PREFIX))
+            .collect();
+        let keys = keys.iter().filter(|key| !key.starts_with(TEXT_KEY_PREFIX));
+        let keys: Vec<NameHmac> = keys.map(|key| hash(source.layout(), key)).collect();
         if source.id.is_by_name {
             self.by_name
                 .insert(decrypted_record.name.clone(), stored_record.secret);
-        } else if keys.is_empty() {
+        } else if keys.is_empty() && text.is_empty() {
             return;
         }
         for key in &keys {
             self.by_key.entry(*key).or_default().insert(stored_record.secret);
         }
         self.key_count += keys.len();
-        self.records
-            .insert(stored_record.secret, (decrypted_record.name.clone(), keys));
+        self.text_bytes += text.len();
+        let entry = IndexEntry {
+            name: decrypted_record.name.clone(),
+            name_hmac: source.layout().name_hmac(source.id.kind, &decrypted_record.name),
+            keys,
+            text,
+        };
+        self.records.insert(stored_record.secret, entry);
     }
 
     fn remove(&mut self, secret: SecretId) {
-        let (name, keys) = self.records.remove(&secret).unwrap_or_default();
+        let Some(IndexEntry { name, keys, text, .. }) = self.records.remove(&secret) else {
+            return;
+        };
+        self.text_bytes -= text.len();
         // A record that was deleted and created again is a new secret, which may already be indexed.
         if self.by_name.get(&name) == Some(&secret) {
             self.by_name.remove(&name);
@@ -270,6 +368,7 @@ impl SecondaryIndex {
     fn memory_bytes(&self) -> usize {
         (self.records.len() + self.by_key.len() + self.by_name.len()) * RECORD_BYTES
             + self.key_count * KEY_BYTES
+            + self.text_bytes
     }
 }
 

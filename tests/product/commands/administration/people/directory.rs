@@ -457,4 +457,41 @@ async fn an_indexed_search_finds_what_a_scan_finds() {
             assert!(unreadable > 0 || indexed["data"]["keys"] != json!([]), "{name}");
         }
     }
+
+    // A search for a part of a name has the scan's pages too.
+    let data = async |caller: &Vault, path: &str| caller.get(path).await.expect(200).json()["data"].clone();
+    for part in ["DA", "ob", "corp", "missing", generated_name, &id[..8]] {
+        for caller in [&root, &partial] {
+            let mut after = String::new();
+            loop {
+                let path = format!("identity/entity/id?list=true&limit=1&search={part}&after={after}");
+                let indexed = data(caller, &path).await;
+                assert_eq!(
+                    indexed,
+                    data(caller, &format!("{path}&prefix=nobody")).await,
+                    "{part}"
+                );
+                match indexed["next"].as_str() {
+                    Some(next) => after = next.to_owned(),
+                    None => break,
+                }
+            }
+        }
+    }
+    for name in ["adam", "madam", "nadab"] {
+        add_user(&root, name, &[]).await;
+    }
+    let path = "auth/userpass/users?list=true&without_entity=true";
+    let first_page = data(&root, &format!("{path}&limit=1")).await;
+    for after in ["", text(&first_page["next"])] {
+        let path = format!("{path}&after={after}");
+        assert_eq!(
+            data(&root, &format!("{path}&search=DA")).await,
+            data(&root, &path).await
+        );
+    }
+    assert_eq!(
+        data(&root, &format!("{path}&search=mad")).await["keys"],
+        json!(["madam"])
+    );
 }
