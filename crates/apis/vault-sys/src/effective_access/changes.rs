@@ -77,11 +77,9 @@ pub(super) async fn evaluate(
         }
         // Roles have no index by policy, so the new policy of a team or application is not searched for.
         if has_new_rules && (exists || (query.group.is_none() && query.role.is_none())) {
-            for mount in evaluator.own_mounts.clone() {
-                if mount.path.starts_with("auth/") {
-                    let outcome = affected.add_roles(evaluator, &mount, &name).boxed().await;
-                    evaluator.tolerate("Which users and roles have the policy directly", outcome);
-                }
+            for mount in evaluator.auth_mounts.clone() {
+                let outcome = affected.add_roles(evaluator, &mount, &name).boxed().await;
+                evaluator.tolerate("Which users and roles have the policy directly", outcome);
             }
         }
         let fields = PolicyFields {

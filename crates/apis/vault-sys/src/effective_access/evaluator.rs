@@ -27,7 +27,7 @@ use conclave_vault_permissions::{
         validation::knows_mount,
     },
 };
-use conclave_vault_policy::{Acl, Operation};
+use conclave_vault_policy::{Acl, Operation, PathScope};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -37,6 +37,7 @@ use tokio::{task::yield_now, time::Instant};
 
 /// A request stops before clients try another node.
 const TIME_MAX: Duration = Duration::from_secs(4);
+const MOUNTS_PER_YIELD: usize = 64;
 pub(super) const UNREADABLE_ENTITY: &str = "you may not read every entity that is involved";
 pub(super) const UNREADABLE_GROUP: &str = "you may not read every group that is involved";
 pub(super) const UNREADABLE_POLICY: &str = "you may not read every policy that is involved";
@@ -51,10 +52,10 @@ pub(super) struct Evaluator<'a> {
     pub(super) records: Arc<Records>,
     pub(super) groups: Arc<Groups>,
     pub(super) people: People<'a>,
-    /// Those that the caller can see, also in the namespaces below.
-    pub(super) kv_mounts: Vec<Arc<LocatedMount>>,
+    /// The KV mounts of the namespace and of each descendant, in path order, whether or not the caller can see them.
+    kv_mounts: Vec<Vec<Arc<LocatedMount>>>,
     pub(super) unknown: BTreeSet<String>,
-    pub(super) own_mounts: Vec<Arc<LocatedMount>>,
+    pub(super) auth_mounts: Vec<Arc<LocatedMount>>,
     /// By accessor, and by name if only one user or role was read.
     login_policies: BTreeMap<(String, Option<String>), Option<LoginPolicies>>,
     now_ms: u64,
@@ -98,6 +99,19 @@ fn member_id(group_id: &str) -> String {
     format!("MEMBER-OF-{group_id}")
 }
 
+/// Marks the mounts that contain a pattern, or that its wildcards may cover. `mounts` is sorted by `path_of`.
+fn mark_reached<T>(mounts: &[T], path_of: impl Fn(&T) -> String, pattern: &str, is_reached: &mut [bool]) {
+    for (slash, _) in pattern.match_indices('/') {
+        if let Ok(index) = mounts.binary_search_by(|mount| path_of(mount).as_str().cmp(&pattern[..=slash])) {
+            is_reached[index] = true;
+        }
+    }
+    let prefix = pattern.split(['*', '+']).next().unwrap_or_default();
+    let start = mounts.partition_point(|mount| path_of(mount).as_str() < prefix);
+    let count = mounts[start..].partition_point(|mount| PathScope::may_cover(pattern, &path_of(mount)));
+    is_reached[start..start + count].fill(true);
+}
+
 impl<'a> Evaluator<'a> {
     pub(super) async fn new(call: &'a Call) -> Result<Self, OperationError> {
         let (app, namespace, deadline) = (&call.app, &call.address.namespace, call.deadline());
@@ -106,18 +120,12 @@ impl<'a> Evaluator<'a> {
             .registry()
             .records(&namespace.home, deadline)
             .await?;
-        let own_mounts = app.mounts.all(namespace, deadline).await?;
-        let mut kv_mounts = own_mounts.clone();
+        let auth_mounts = app.mounts.auth_mounts(namespace, deadline).await?;
+        let is_kv = |engine: Engine| matches!(engine, Engine::KvV1 | Engine::KvV2);
+        let mut kv_mounts = vec![app.mounts.of_type(namespace, is_kv, deadline).await?];
         for descendant in app.mounts.namespaces(namespace, deadline).await? {
-            kv_mounts.extend(app.mounts.all(&descendant, deadline).await?);
+            kv_mounts.push(app.mounts.of_type(&descendant, is_kv, deadline).await?);
         }
-        kv_mounts.retain(|located_mount| {
-            matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2)
-                && call
-                    .bearer
-                    .acl()
-                    .is_none_or(|acl| knows_mount(acl, located_mount))
-        });
         let people = People::of(app, namespace).await?;
         Ok(Self {
             call,
@@ -126,7 +134,7 @@ impl<'a> Evaluator<'a> {
             people,
             kv_mounts,
             unknown: BTreeSet::new(),
-            own_mounts,
+            auth_mounts,
             login_policies: BTreeMap::new(),
             now_ms: stored::expiry_clock_ms(app),
             ends_at: Instant::now() + TIME_MAX,
@@ -143,6 +151,35 @@ impl<'a> Evaluator<'a> {
     pub(super) async fn check_time(&self) -> Result<(), Unknown> {
         yield_now().await;
         require(Instant::now() < self.ends_at, "there is too much to evaluate")
+    }
+
+    /// The KV mounts that the caller can see and that one of the patterns may reach, by namespace and path.
+    pub(super) async fn kv_mounts_of(&self, patterns: &[&str]) -> Result<Vec<Arc<LocatedMount>>, Unknown> {
+        let mut visible_mounts = Vec::new();
+        for mounts in &self.kv_mounts {
+            let Some(first) = mounts.first() else { continue };
+            let top = first.namespace.path_of("");
+            let mut is_reached = vec![false; mounts.len()];
+            for &pattern in patterns {
+                if pattern.starts_with(top.as_str()) || PathScope::may_cover(pattern, &top) {
+                    let path_of = |mount: &Arc<LocatedMount>| mount.namespace.path_of(&mount.path);
+                    mark_reached(mounts, path_of, pattern, &mut is_reached);
+                }
+            }
+            self.check_time().await?;
+            for (index, mount) in mounts.iter().enumerate() {
+                if !is_reached[index] {
+                    continue;
+                }
+                if index % MOUNTS_PER_YIELD == 0 {
+                    self.check_time().await?;
+                }
+                if self.call.bearer.acl().is_none_or(|acl| knows_mount(acl, mount)) {
+                    visible_mounts.push(mount.clone());
+                }
+            }
+        }
+        Ok(visible_mounts)
     }
 
     pub(super) fn may_read_policy(&self, name: &str) -> bool {
@@ -168,7 +205,7 @@ impl<'a> Evaluator<'a> {
     /// Such as `auth/oidc//payments`.
     pub(super) fn provider_group_name(&self, alias: &GroupAlias) -> String {
         let mount = self
-            .own_mounts
+            .auth_mounts
             .iter()
             .find(|mount| mount.mount.accessor == alias.mount_accessor);
         mount.map_or_else(
@@ -210,7 +247,7 @@ impl<'a> Evaluator<'a> {
         let mut policy_sets = BTreeSet::new();
         for (alias, login) in entity.aliases.iter().zip(self.people.describe(entity).logins) {
             let mount = self
-                .own_mounts
+                .auth_mounts
                 .iter()
                 .find(|mount| mount.mount.accessor == login.accessor);
             let (Some(mount), Some(kind)) = (mount, AuthKind::parse(&login.method)) else {
@@ -289,7 +326,7 @@ impl<'a> Evaluator<'a> {
     async fn role_entities(&self, role: &RoleQuery) -> Result<Vec<Arc<Entity>>, Unknown> {
         let call = self.call;
         require(may_list_identities(call, "entity"), "you may not list entities")?;
-        let location = self.own_mounts.iter().find_map(|mount| {
+        let location = self.auth_mounts.iter().find_map(|mount| {
             let directory = Application::directory(&mount.path, mount.mount.engine.name())?;
             Some((&mount.mount, role.path.strip_prefix(&directory)?))
         });
@@ -433,5 +470,24 @@ impl<'a> Evaluator<'a> {
         }
         access.policies.retain(|name, _| granting.contains(&name));
         Ok(access)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_for_reached_mounts_agrees_with_a_scan() {
+        let mounts = ["a-b/", "a/", "ab/", "eu/kv/", "eu/kv2/", "z/"];
+        for pattern in [
+            "", "*", "+/x", "a", "a*", "a/", "a/x/*", "eu/", "eu/+/x", "eu/kv/x", "m*", "zz*",
+        ] {
+            let mut is_reached = [false; 6];
+            mark_reached(&mounts, |path| (*path).to_owned(), pattern, &mut is_reached);
+            let expected =
+                mounts.map(|path| pattern.starts_with(path) || PathScope::may_cover(pattern, path));
+            assert_eq!(is_reached, expected, "{pattern}");
+        }
     }
 }

@@ -18,7 +18,6 @@ use conclave_vault_policy::{
 use std::collections::BTreeSet;
 
 const ROWS_MAX: usize = 2_000;
-const MOUNTS_PER_YIELD: usize = 64;
 const TOO_MANY: &str = "the policies have too many rules";
 
 /// The name of an operation, and a route and request that carry it out.
@@ -159,17 +158,9 @@ pub(super) async fn probes(
     let too_many = || Unknown(TOO_MANY.to_owned());
     let patterns: Vec<&str> = patterns.iter().map(String::as_str).collect();
     let (mut probes, mut other_patterns) = (Vec::new(), patterns.clone());
-    for (index, mount) in evaluator.kv_mounts.iter().enumerate() {
+    for mount in evaluator.kv_mounts_of(&patterns).await? {
+        evaluator.check_time().await?;
         let path = mount.namespace.path_of(&mount.path);
-        let is_reached = patterns
-            .iter()
-            .any(|pattern| pattern.starts_with(path.as_str()) || PathScope::may_cover(pattern, &path));
-        if is_reached || index % MOUNTS_PER_YIELD == 0 {
-            evaluator.check_time().await?;
-        }
-        if !is_reached {
-            continue;
-        }
         let routes = if mount.mount.engine == Engine::KvV1 {
             KV_V1_ROUTES
         } else {
@@ -189,7 +180,7 @@ pub(super) async fn probes(
         probes.extend(
             scopes
                 .into_iter()
-                .map(|scope| Probe::new(Some(&**mount), routes, scope)),
+                .map(|scope| Probe::new(Some(&*mount), routes, scope)),
         );
         require(probes.len() <= ROWS_MAX, TOO_MANY)?;
     }

@@ -9,16 +9,22 @@ pub(crate) use repair::Repair;
 use crate::removal::OnAbsent;
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use conclave_cli_connection::{
-    location::{self, selects, shell_word},
+    location::{self, MountQuery, selects, shell_word},
     vault::VaultSession,
 };
 use conclave_cli_io::CliError;
-use conclave_client::store::Location;
+use conclave_client::{
+    KeyedClient,
+    store::Location,
+    views::{MountDescription, MountList},
+};
 use conclave_proto::{
     kinds::EngineKind,
     printed_name,
     tasks::{Access, AccessLevel, Grant},
+    views::DEFAULT_ACCESSOR,
 };
+use serde_json::json;
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
@@ -396,10 +402,31 @@ pub(crate) async fn is_old_node(session: &VaultSession) -> bool {
     result.is_err_and(|error| error.needs_newer_node())
 }
 
+/// At least the mount that `location` selects, and the mounts at or below its namespace that issue credentials.
+async fn default_and_credential_mounts(
+    session: &VaultSession,
+    location: &Location,
+) -> Option<Vec<MountDescription>> {
+    let query = MountQuery::default()
+        .with_path(&location.to_string())
+        .with_accessor(DEFAULT_ACCESSOR);
+    let mut mounts = query.send(session.client()).await.ok()?;
+    let filters: Vec<String> = EngineKind::all()
+        .filter(|kind| kind.traits().credential_routes.is_empty())
+        .map(|kind| format!("without_type={}", kind.name()))
+        .collect();
+    let path = format!("/conclave/v1/mounts/list?{}", filters.join("&"));
+    let body = json!({ "namespace": location.namespace });
+    let client = KeyedClient::of_cluster(session.client());
+    let response = Box::pin(client.post(&path, &body)).await.ok()?;
+    mounts.extend(response.read::<MountList>().ok()?.mounts);
+    Some(mounts)
+}
+
 impl PrefixNames {
     pub(crate) async fn of(session: &VaultSession) -> Self {
         let location = Location::new(session.namespace(), None);
-        let mounts = session.client().mounts(location.namespace.as_deref()).await;
+        let mounts = default_and_credential_mounts(session, &location).await;
         let mounts = mounts.unwrap_or_default();
         let mut credential_routes = Vec::new();
         for mount in &mounts {

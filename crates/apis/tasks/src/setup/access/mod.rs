@@ -18,15 +18,20 @@ use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
     kinds::{EngineKind, UseRoute},
     tasks::{AUDIT_PATH, Access, AccessLevel, Grant},
-    views::MountList,
+    views::{DEFAULT_ACCESSOR, MountList},
 };
 use conclave_vault_client::objects::MountTable;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECRET_MOUNT: &str = "secret/";
+/// `mounts/list` takes 16 names, and one is the default mount's accessor.
+const QUERY_PATHS_MAX: usize = 15;
+const QUERY_BYTES_MAX: usize = 2_000;
 
-/// The secrets engines that the caller can see in a namespace and below it. Paths are relative to that namespace.
+/// The secrets engines that the caller can see in a namespace and below it: at least the default mount, and those that the
+/// arguments of [`Self::find`] name. Paths are relative to that namespace.
 pub(crate) struct KvMounts {
     namespace: String,
     engines: BTreeMap<String, Engine>,
@@ -76,7 +81,7 @@ impl KvMounts {
         grants: &[Grant],
     ) -> Result<Self, TaskError> {
         let request = json!({ "namespace": Some(api.namespace()).filter(|path| !path.is_empty()) });
-        let list: MountList = api.native_post("mounts/list", &request).await?;
+        let list: MountList = api.native_post(&mounts_route(access, grants), &request).await?;
         let mut mounts = Self {
             namespace: api.namespace().to_owned(),
             engines: BTreeMap::new(),
@@ -287,6 +292,27 @@ impl KvMounts {
     }
 }
 
+/// The route that lists every mount that these entries can mean.
+fn mounts_route(access: &[Access], grants: &[Grant]) -> String {
+    let entries = entries(access, grants);
+    let mut paths: BTreeSet<&str> = used_paths(grants).chain([SECRET_MOUNT]).collect();
+    // A prefix without a mount may have been meant as a full path.
+    paths.extend(entries.iter().map(|entry| match entry.mount.as_str() {
+        "" => entry.prefix.as_str(),
+        mount => mount,
+    }));
+    paths.remove("");
+    let mut route = format!("mounts/list?accessor={DEFAULT_ACCESSOR}");
+    for path in &paths {
+        route.push_str("&path=");
+        route.extend(utf8_percent_encode(path, NON_ALPHANUMERIC));
+    }
+    if paths.len() > QUERY_PATHS_MAX || route.len() > QUERY_BYTES_MAX {
+        return "mounts/list".to_owned();
+    }
+    route
+}
+
 /// The policies of a setup's group or role.
 pub(crate) fn policies(setup: &SetupName, grants: &[Grant]) -> Vec<String> {
     let mut policies = vec![setup.policy()];
@@ -321,4 +347,24 @@ pub(crate) fn is_below(inner: &Access, outer: &Access) -> bool {
     inner.mount == outer.mount
         && inner.prefix != outer.prefix
         && name_prefix(inner).starts_with(name_prefix(outer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_named_mounts_are_listed_unless_they_are_too_many() {
+        let entry = |mount: &str| Access {
+            mount: mount.to_owned(),
+            prefix: "a&b/".to_owned(),
+            level: AccessLevel::Read,
+        };
+        assert_eq!(
+            mounts_route(&[entry("kv/"), entry("")], &[]),
+            "mounts/list?accessor=kv_secret&path=a%26b%2F&path=kv%2F&path=secret%2F"
+        );
+        let many = Vec::from_iter((0..QUERY_PATHS_MAX).map(|number| entry(&format!("kv{number}/"))));
+        assert_eq!(mounts_route(&many, &[]), "mounts/list");
+    }
 }
