@@ -248,11 +248,12 @@ impl LoadedNamespace {
             .await?;
         let children = unless_corrupt(app.mounts.namespaces_in(&namespace, deadline).await)?;
         let mut mounts = Vec::new();
-        for located in unless_corrupt(app.mounts.all(&namespace, deadline).await)? {
-            if located.mount.engine.has_keys() {
-                let path = namespace.path_of(&located.path);
-                mounts.extend(LoadedMount::load(app, path, located.store(), &located.mount.accessor).await?);
-            }
+        let mounts_with_keys = app
+            .mounts
+            .of_type(&namespace, |engine| engine.has_keys(), deadline);
+        for located in unless_corrupt(mounts_with_keys.await)? {
+            let path = namespace.path_of(&located.path);
+            mounts.extend(LoadedMount::load(app, path, located.store(), &located.mount.accessor).await?);
         }
         let preconditions = mounts
             .iter()

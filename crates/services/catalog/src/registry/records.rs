@@ -114,7 +114,7 @@ impl Records {
         for record in new_records.into_iter().chain(old_records) {
             match &record.content {
                 Ok(content) => {
-                    indexes.retain(|_, index| index.kinds.iter().all(|kind| *kind != content.kind))
+                    indexes.retain(|_, index| index.kinds.iter().all(|kind| *kind != content.kind));
                 }
                 // A damaged record could be of any kind, so it counts for all.
                 Err(_) => indexes.clear(),
