@@ -30,7 +30,7 @@ use futures::{FutureExt, future::BoxFuture};
 use serde_json::json;
 use timeline::Timelines;
 
-pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoReport, TaskError>> {
+pub fn undo(api: Api, mut request: UndoRequest) -> BoxFuture<'static, Result<UndoReport, TaskError>> {
     async move {
         let api = api.titled(title(&request)?);
         api.facts().require_version_15("undo")?;
@@ -38,6 +38,7 @@ pub fn undo(api: Api, request: UndoRequest) -> BoxFuture<'static, Result<UndoRep
             dry_run: request.dry_run,
             ..UndoReport::default()
         };
+        selection::resolve_location(&api, &mut request).boxed().await?;
         let mut timelines = Timelines::read(&api, &request, &mut report).boxed().await?;
         configuration::join_restored_groups(&mut timelines);
         let deletes_new = request.delete_new || request.change.is_some();

@@ -18,6 +18,26 @@ use std::collections::BTreeMap;
 
 const MATCHES_NOTHING: &str = "it does not exist, and has not changed since that time; check the name";
 
+/// Gives the selected mount its own namespace and path. History compares only the full path, so the caller's `mount` can
+/// start with namespaces, but the checks look each of those up.
+pub(super) async fn resolve_location(api: &Api, request: &mut UndoRequest) -> Result<(), TaskError> {
+    let Some(SecretFilter { location, .. }) = &mut request.secrets else {
+        return Ok(());
+    };
+    let typed_location = Location::new(location.namespace.as_deref(), location.mount.as_deref());
+    let path = typed_location.to_string();
+    if request.to_ms.is_none() || !path.trim_end_matches('/').contains('/') {
+        return Ok(());
+    }
+    let list: MountList = api.native_post("mounts/list", &json!({})).await?;
+    let mounts = list.mounts.iter();
+    let mut locations = mounts.map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)));
+    if let Some(mount_location) = locations.find(|other| other.to_string() == path) {
+        *location = mount_location;
+    }
+    Ok(())
+}
+
 /// For a selection without events: fails if the time is in the future.
 pub(super) fn require_past(to_ms: u64) -> Result<(), TaskError> {
     match u64::try_from(Timestamp::now().as_millisecond()).is_ok_and(|now_ms| to_ms > now_ms) {

@@ -227,6 +227,7 @@ async fn a_selection_that_cannot_match_is_no_success() {
     for (mount, name) in [
         ("team", "team//new"),
         ("kv --namespace replaced", "replaced/kv//new"),
+        ("replaced/kv", "replaced/kv//new"),
     ] {
         put(&admin, name, "kept");
         admin.expect(
