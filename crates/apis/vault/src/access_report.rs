@@ -191,6 +191,7 @@ fn visit_role_pages(
             accessor: &located_mount.mount.accessor,
             after: after.as_deref(),
             only: None,
+            holders: None,
         };
         let page = Handle::current().block_on(list(listing))?;
         after = page.picked.last().map(|role| role.name.clone());

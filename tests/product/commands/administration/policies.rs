@@ -178,6 +178,19 @@ async fn holders_are_shown_or_unknown() {
         assert_eq!(entities(&by_name), (Some(1), true));
     }
 
+    // So does the index of roles, and more holders than a page has are counted once each.
+    let vault = Vault::root(&cluster);
+    for (policy, count) in [("by-id", json!(300)), ("other", json!(null))] {
+        for number in 0..300 {
+            let body = json!({ "token_policies": policy });
+            vault
+                .post(&format!("auth/machines/role/r{number}"), body)
+                .await
+                .expect(204);
+        }
+        assert_eq!(admin.json("policy holders by-id")["counts"]["role"], count);
+    }
+
     let rules = [
         ("sys/policies/acl/web", "delete"),
         ("auth/machines/role/", "list"),

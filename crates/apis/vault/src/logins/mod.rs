@@ -40,6 +40,7 @@ pub use parameters::{DeprecatedField, TokenParameters};
 pub use recheck::{Recheck, RecheckFuture, Rechecked};
 pub(crate) use renewal::limits_from;
 pub use renewal::{Renewal, RenewalFuture, renewal_limits};
+pub(crate) use role_listing::HolderFilter;
 pub use role_listing::{MappingKind, RoleListing, RolePolicies, RolesFuture};
 pub use user_search::list_users;
 

@@ -7,9 +7,12 @@ use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 const PAGE_SIZE: usize = 256;
+/// The index keys of every role, and of those whose requests can choose their policies.
+const ANY_ROLE_KEY: &str = "role";
+const SELECTOR_KEY: &str = "selector";
 
 /// A request for one page of a mount's users or roles.
 #[derive(Clone, Copy)]
@@ -22,6 +25,17 @@ pub struct RoleListing<'a> {
     pub(crate) after: Option<&'a str>,
     /// The stored name of the only user or role to list. A method with mappings ignores it.
     pub(crate) only: Option<&'a str>,
+    /// A method with mappings ignores it.
+    pub(crate) holders: Option<HolderFilter<'a>>,
+}
+
+/// Selects the users or roles that may give a policy, from an index. If the caller may not read them all, the first page also
+/// has one that they may not read, so what they learn does not depend on who has the policy.
+#[derive(Clone, Copy)]
+pub(crate) struct HolderFilter<'a> {
+    pub(crate) policy: &'a str,
+    /// Takes the name of a user or role.
+    pub(crate) may_read: &'a (dyn Fn(&str) -> bool + Sync),
 }
 
 /// A user or role, and the tokens that it issues.
@@ -108,6 +122,13 @@ impl RolePolicies {
         }
     }
 
+    fn index_keys(&self) -> Vec<String> {
+        let mut keys: Vec<String> = self.policies.iter().map(|policy| policy_key(policy)).collect();
+        keys.push(ANY_ROLE_KEY.to_owned());
+        keys.extend(self.can_select.is_some().then(|| SELECTOR_KEY.to_owned()));
+        keys
+    }
+
     /// The same mapping under another configuration of its mount.
     pub(super) fn with_mount_parameters(self, parameters: &TokenParameters) -> Self {
         match self.mapping {
@@ -120,6 +141,10 @@ impl RolePolicies {
     }
 }
 
+fn policy_key(policy: &str) -> String {
+    format!("policy/{policy}")
+}
+
 /// The networks, separated by commas.
 fn list_networks(networks: &[IpNet]) -> String {
     let networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
@@ -128,6 +153,8 @@ fn list_networks(networks: &[IpNet]) -> String {
 
 /// The directory of a kind of mapping within its mount, and the policies that one gives.
 pub type MappingKind<R> = (&'static str, fn(&R) -> Vec<String>);
+
+type Describe<R> = Arc<dyn Fn(Arc<R>) -> RolePolicies + Send + Sync>;
 
 /// Yields one page of users or roles.
 pub type RolesFuture<'a> = BoxFuture<'a, Result<Page<RolePolicies>, OperationError>>;
@@ -209,25 +236,35 @@ impl<'a> RoleListing<'a> {
         self,
         describe: impl Fn(Arc<R>) -> RolePolicies + Send + Sync + 'static,
     ) -> RolesFuture<'a> {
+        let describe: Describe<R> = Arc::new(describe);
+        let describe_picked = describe.clone();
         let pick = move |name: &str, role: Arc<R>| {
             Some(RolePolicies {
                 name: name.split_once('/')?.1.to_owned(),
-                ..describe(role)
+                ..describe_picked(role)
             })
         };
         Box::pin(async move {
             let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
-            if let Some(name) = self.only {
-                let name = format!("{}/{name}", self.accessor);
-                let record = match registry.lookup::<R>(self.home, &name, deadline).await {
-                    // A page skips a corrupt record too.
-                    Err(RegistryError::Damaged(_)) => None,
-                    lookup => lookup?.record,
-                };
-                return Ok(Page {
-                    picked: Vec::from_iter(record.and_then(|record| pick(&name, record))),
-                    has_more: false,
-                });
+            let selected_names = match (self.only, self.holders) {
+                (Some(name), _) => Some(vec![format!("{}/{name}", self.accessor)]),
+                (None, Some(filter)) => Some(self.holder_names(filter, &describe).await?),
+                (None, None) => None,
+            };
+            if let Some(names) = selected_names {
+                let (mut names, mut picked) = (names.into_iter(), Vec::new());
+                while picked.len() < PAGE_SIZE
+                    && let Some(name) = names.next()
+                {
+                    let record = match registry.lookup::<R>(self.home, &name, deadline).await {
+                        // A page skips a corrupt record too.
+                        Err(RegistryError::Damaged(_)) => None,
+                        lookup => lookup?.record,
+                    };
+                    picked.extend(record.and_then(|record| pick(&name, record)));
+                }
+                let has_more = names.next().is_some();
+                return Ok(Page { picked, has_more });
             }
             let after = self.after.map(|name| format!("{}/{name}", self.accessor));
             let page = registry.page::<R, _>(
@@ -240,5 +277,46 @@ impl<'a> RoleListing<'a> {
             );
             page.await.map_err(OperationError::from)
         })
+    }
+
+    /// The record names that `filter` selects after the cursor.
+    async fn holder_names<R: Record>(
+        self,
+        filter: HolderFilter<'a>,
+        describe: &Describe<R>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let mut holder_names =
+            BTreeSet::from_iter(self.names_with_key(&policy_key(filter.policy), describe).await?);
+        holder_names.extend(self.names_with_key(SELECTOR_KEY, describe).await?);
+        let prefix = format!("{}/", self.accessor);
+        let mut names = Vec::new();
+        match self.after {
+            Some(after) => holder_names.retain(|name| name[prefix.len()..] > *after),
+            None => {
+                let mut all_names = self.names_with_key(ANY_ROLE_KEY, describe).await?.into_iter();
+                names.extend(all_names.find(|name| !(filter.may_read)(&name[prefix.len()..])));
+            }
+        }
+        names.extend(holder_names);
+        Ok(names)
+    }
+
+    async fn names_with_key<R: Record>(
+        self,
+        key: &str,
+        describe: &Describe<R>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let (registry, describe) = (self.app.operations.registry(), describe.clone());
+        let keys_of = move |role: Arc<R>| describe(role).index_keys();
+        registry
+            .names_in_folder_with_key(
+                self.home,
+                self.accessor,
+                keys_of,
+                key,
+                usize::MAX,
+                self.app.deadline(),
+            )
+            .await
     }
 }

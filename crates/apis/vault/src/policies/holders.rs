@@ -9,7 +9,7 @@ use crate::{
     envelope,
     errors::VaultError,
     identity::holders as identity,
-    logins::RoleListing,
+    logins::{HolderFilter, RoleListing},
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
     search,
@@ -35,7 +35,7 @@ use tokio::{
 const SHOWN_PER_KIND_MAX: usize = 100;
 const TOKENS_PER_PAGE: usize = 256;
 const ENTITIES_PER_PAGE: usize = 256;
-/// Only entities are indexed by policy, so the search reads every other record. It stops before clients try another node.
+/// Tokens and mappings are not indexed by policy, so the search reads them all. It stops before clients try another node.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
 
 const DENIED: &str = "you may not list and read them all";
@@ -114,6 +114,10 @@ impl HolderSearch<'_> {
             self.add_unknown(kind, Some(mount), DENIED);
             return Ok(());
         }
+        let (policy, has_use_limit) = (self.policy.clone(), self.has_use_limit());
+        let may_read = |name: &str| {
+            !has_use_limit && visibility::may(call, Operation::Read, &format!("{directory}{name}"))
+        };
         let mut after: Option<String> = None;
         loop {
             let listing = RoleListing {
@@ -122,14 +126,23 @@ impl HolderSearch<'_> {
                 accessor: &located_mount.mount.accessor,
                 after: after.as_deref(),
                 only: None,
+                holders: Some(HolderFilter {
+                    policy: &policy,
+                    may_read: &may_read,
+                }),
             };
-            let page = list(listing).await?;
+            // A node's first search builds the index, which continues after the time is up.
+            let Ok(page) = timeout_at(self.ends_at, list(listing)).await else {
+                self.has_time_left(kind, Some(mount)).await;
+                return Ok(());
+            };
+            let page = page?;
             after = page.picked.last().map(|role| role.name.clone());
             for role in page.picked {
                 let can_select = role.can_select.as_ref();
                 let is_readable = match &role.mapping {
                     Some(mapping) => self.may_list_and_read(mount, &mapping.path),
-                    None => self.may(Operation::Read, &format!("{directory}{}", role.name)),
+                    None => may_read(&role.name),
                 };
                 if !is_readable {
                     self.add_unknown(kind, Some(mount), DENIED);

@@ -64,6 +64,7 @@ pub fn login_policies<'a>(
                 accessor: &located_mount.mount.accessor,
                 after: after.as_deref(),
                 only,
+                holders: None,
             };
             let page = list(listing).await?;
             after = page.picked.last().map(|role| role.name.clone());

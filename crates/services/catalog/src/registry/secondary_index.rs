@@ -34,6 +34,10 @@ pub trait IndexedRecord: Record {
     fn index_keys(&self) -> Vec<String>;
 }
 
+fn own_keys<R: IndexedRecord>(record: Arc<R>) -> Vec<String> {
+    record.index_keys()
+}
+
 pub(super) type SecondaryIndexes = BoundedCache<IndexId, Arc<Mutex<SecondaryIndex>>>;
 
 /// The records that an index covers, and how it finds them.
@@ -47,7 +51,7 @@ pub(super) struct IndexId {
 }
 
 /// Returns a record's keys, or `None` if it is corrupt.
-type KeysOf = fn(&StoredRecord) -> Option<Vec<String>>;
+type KeysOf = Box<dyn Fn(&StoredRecord) -> Option<Vec<String>> + Send + Sync>;
 
 /// Estimated memory for all indexes.
 pub(super) const BYTES_MAX: usize = 512 << 20;
@@ -94,7 +98,22 @@ impl Registry {
         limit: usize,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
-        let (index, keyring) = self.index_by_key::<R>(namespace, deadline).await?;
+        self.names_in_folder_with_key(namespace, R::FOLDER, own_keys::<R>, key, limit, deadline)
+            .await
+    }
+
+    /// Like [`Self::names_with_key`], for a kind with several folders. Every call for a kind must have the same `keys_of`,
+    /// because the calls share an index.
+    pub async fn names_in_folder_with_key<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folder: &str,
+        keys_of: impl Fn(Arc<R>) -> Vec<String> + Send + Sync + 'static,
+        key: &str,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Vec<String>, RegistryError> {
+        let (index, keyring) = self.index_by_key(namespace, folder, keys_of, deadline).await?;
         let key = hash(Layout::of::<R>(&keyring, namespace), key);
         let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
         Ok(secrets.map(|secret| index.records[secret].name.clone()).collect())
@@ -111,7 +130,9 @@ impl Registry {
         after: Option<&str>,
         deadline: Instant,
     ) -> Result<Vec<(String, bool)>, RegistryError> {
-        let (index, keyring) = self.index_by_key::<R>(namespace, deadline).await?;
+        let (index, keyring) = self
+            .index_by_key(namespace, R::FOLDER, own_keys::<R>, deadline)
+            .await?;
         let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
         Ok(index.pick_in_page_order(after, |entry| {
             let is_match = parts.iter().any(|part| entry.text.contains(part.as_str()));
@@ -119,19 +140,21 @@ impl Registry {
         }))
     }
 
-    async fn index_by_key<R: IndexedRecord>(
+    async fn index_by_key<R: Record>(
         &self,
         namespace: &NamespacePath,
+        folder: &str,
+        keys_of: impl Fn(Arc<R>) -> Vec<String> + Send + Sync + 'static,
         deadline: Instant,
     ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let id = IndexId {
             namespace: namespace.clone(),
             kind: R::KIND,
-            folder: R::FOLDER.to_owned(),
+            folder: folder.to_owned(),
             is_by_name: false,
         };
-        let keys_of: KeysOf = |stored_record| Some(stored_record.record::<R>().ok()?.index_keys());
+        let keys_of: KeysOf = Box::new(move |stored_record| stored_record.record::<R>().ok().map(&keys_of));
         self.current_index(id, keys_of, deadline).await
     }
 
@@ -183,7 +206,7 @@ impl Registry {
             folder: folder.to_owned(),
             is_by_name: true,
         };
-        let keys_of: KeysOf = |stored_record| stored_record.record::<R>().is_ok().then(Vec::new);
+        let keys_of: KeysOf = Box::new(|stored_record| stored_record.record::<R>().is_ok().then(Vec::new));
         self.current_index(id, keys_of, deadline).await
     }
 
