@@ -1,6 +1,9 @@
 //! Checks that the selection of a return to a time means what the caller expects. Otherwise an empty plan would look like success.
 
-use crate::{obstacle, timeline::configuration_events};
+use crate::{
+    obstacle,
+    timeline::{Events, configuration_events},
+};
 use conclave_proto::{
     history::{ConfigurationFilter, SecretFilter},
     messages::ErrorCode,
@@ -56,8 +59,11 @@ pub(super) async fn check_existence(
     to_ms: u64,
     report: &mut UndoReport,
 ) -> Result<(), TaskError> {
+    // A name that was meant as `MOUNT//NAME` is usually one that the caller may not look up.
     if let Some(filter) = &request.secrets
-        && unless_denied(has_secret(api, filter).await)? == Some(false)
+        && !unless_denied(has_secret(api, filter).await)?
+            .flatten()
+            .unwrap_or_else(|| !looks_printed(filter))
     {
         let (location, name) = (&filter.location, filter.name.as_ref().unwrap_or(&filter.prefix));
         let subject = printed_name::format(&location.to_string(), location.is_default(), name);
@@ -65,7 +71,7 @@ pub(super) async fn check_existence(
             format!("{MATCHES_NOTHING}, which must not repeat the mount's path, {location}")
         } else if filter.name.is_some() && name.ends_with('/') {
             "no secret has this name; select a directory with --prefix".to_owned()
-        } else if location.mount.is_none() && printed_name::split(name).is_some() {
+        } else if looks_printed(filter) {
             "you can see no mount at the path before `//`, and no secret has this literal name. Check the name, or look in \
              `conclave mount deleted` and `conclave namespace deleted`"
                 .to_owned()
@@ -138,6 +144,12 @@ pub(super) async fn check_existence(
     Ok(())
 }
 
+/// Whether the name has the form `MOUNT//NAME`, although it selects no mount.
+fn looks_printed(filter: &SecretFilter) -> bool {
+    filter.location.mount.is_none()
+        && printed_name::split(filter.name.as_ref().unwrap_or(&filter.prefix)).is_some()
+}
+
 /// Where the selected mounts have their roles or users.
 fn directories_in_mounts(
     mounts: &[MountDescription],
@@ -183,24 +195,22 @@ pub(super) fn named_filter(namespace: &str, kind: &str, name: &str) -> Configura
     }
 }
 
-/// It is true if the caller cannot tell, and for a whole mount.
-async fn has_secret(api: &Api, filter: &SecretFilter) -> Result<bool, TaskError> {
+/// It is `None` if the caller cannot tell, and true for a whole mount.
+async fn has_secret(api: &Api, filter: &SecretFilter) -> Result<Option<bool>, TaskError> {
     if let Some(name) = &filter.name {
         let body = json!({ "location": filter.location, "secret": name });
         return match api.native_post::<IgnoredAny>("store/info", &body).await {
-            Err(error) if error.code == ErrorCode::NotFound => Ok(false),
-            response => response.map(|_| true),
+            Err(error) if error.code == ErrorCode::NotFound => Ok(Some(false)),
+            response => response.map(|_| Some(true)),
         };
     }
     if filter.prefix.is_empty() {
-        return Ok(true);
+        return Ok(Some(true));
     }
     let body = json!({ "location": filter.location, "prefix": filter.prefix, "limit": 1 });
     let page: SecretPage = api.native_post("store/list", &body).await?;
-    Ok(!page.secrets.is_empty()
-        || page.next.is_some()
-        || page.is_list_denied
-        || !page.denied_directories.is_empty())
+    let has_match = !page.secrets.is_empty() || page.next.is_some() || !page.denied_directories.is_empty();
+    Ok((has_match || !page.is_list_denied).then_some(has_match))
 }
 
 /// Lists an obstacle if another mount was at the selected path at that time. A filter selects only the present one.
@@ -237,6 +247,43 @@ pub(super) async fn check_mount(
         report
             .obstacles
             .push(obstacle(&format!("mount {location}"), reason));
+    }
+    Ok(())
+}
+
+/// For a selection of only new objects, which may be those of a replacement: lists an obstacle if the caller cannot rule that
+/// out, because they may not see every change of a mount or namespace.
+pub(super) async fn check_hidden_replacement(
+    api: &Api,
+    request: &UndoRequest,
+    to_ms: u64,
+    report: &mut UndoReport,
+) -> Result<(), TaskError> {
+    let location = match (&request.secrets, &request.configuration) {
+        (Some(SecretFilter { location, .. }), _) => {
+            Location::new(location.namespace.as_deref(), location.mount.as_deref())
+        }
+        (None, Some(filter)) => Location::new(filter.namespace.as_deref(), filter.mount.as_deref()),
+        (None, None) => return Ok(()),
+    };
+    let has_mount = location.mount.is_some() || (request.secrets.is_some() && !location.is_default());
+    for (kind, is_selected) in [("namespace", location.namespace.is_some()), ("mount", has_mount)] {
+        let filter = ConfigurationFilter {
+            kind: Some(kind.to_owned()),
+            ..ConfigurationFilter::default()
+        };
+        if is_selected
+            && Events::of_configuration(api, filter, to_ms, None)
+                .await?
+                .has_hidden_events
+        {
+            let reason = "all that changed in it is new, and you may not see whether it replaced another since that time. Undo \
+                          single changes with `conclave undo CHANGE`, or ask someone who has `audit`";
+            report
+                .obstacles
+                .push(obstacle(&format!("the selected {kind}"), reason));
+            break;
+        }
     }
     Ok(())
 }

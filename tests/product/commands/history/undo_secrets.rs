@@ -237,6 +237,19 @@ async fn a_selection_that_cannot_match_is_no_success() {
         );
         assert_eq!(admin.succeed(&format!("get {name}")), "kept");
     }
+    // This caller sees neither replacement.
+    let all = "create read update delete list";
+    let member = admin.with_rules("member", &[("team/*", all), ("replaced/kv/*", all)]);
+    for mount in ["team", "replaced/kv"] {
+        let undo = format!("undo --to {time} --mount {mount} --delete-new --yes");
+        member.expect(&undo, 1, &["whether it replaced another"]);
+        assert_eq!(admin.succeed(&format!("get {mount}//new")), "kept");
+    }
+    member.expect(
+        &format!("undo --to {time} --prefix gone// --yes"),
+        1,
+        &["no mount at the path"],
+    );
 }
 
 #[tokio::test]
