@@ -5,7 +5,7 @@ use crate::{
     timeline::{Events, configuration_events},
 };
 use conclave_proto::{
-    history::{ConfigurationFilter, SecretFilter},
+    history::{ConfigurationFilter, HistoryPage, HistoryQuery, SecretFilter},
     messages::ErrorCode,
     printed_name,
     store::{Location, SecretPage},
@@ -251,22 +251,47 @@ pub(super) async fn check_mount(
     Ok(())
 }
 
-/// For a selection of only new objects, which may be those of a replacement: lists an obstacle if the caller cannot rule that
-/// out, because they may not see every change of a mount or namespace.
+/// For a restricted caller's selection without an object of that time: lists an obstacle if its mount or namespace may have been
+/// deleted or replaced in a change that the caller cannot see.
 pub(super) async fn check_hidden_replacement(
     api: &Api,
     request: &UndoRequest,
     to_ms: u64,
     report: &mut UndoReport,
 ) -> Result<(), TaskError> {
+    let mut earlier_query = HistoryQuery {
+        until_ms: Some(to_ms),
+        limit: Some(1),
+        events_per_change: Some(1),
+        ..HistoryQuery::default()
+    };
     let location = match (&request.secrets, &request.configuration) {
         (Some(SecretFilter { location, .. }), _) => {
+            earlier_query.secrets = Some(SecretFilter {
+                location: location.clone(),
+                ..SecretFilter::default()
+            });
             Location::new(location.namespace.as_deref(), location.mount.as_deref())
         }
-        (None, Some(filter)) => Location::new(filter.namespace.as_deref(), filter.mount.as_deref()),
+        (None, Some(filter)) => {
+            earlier_query.configuration = Some(ConfigurationFilter {
+                namespace: filter.namespace.clone(),
+                mount: filter.mount.clone(),
+                ..ConfigurationFilter::default()
+            });
+            Location::new(filter.namespace.as_deref(), filter.mount.as_deref())
+        }
         (None, None) => return Ok(()),
     };
-    let has_mount = location.mount.is_some() || (request.secrets.is_some() && !location.is_default());
+    if location.is_default() {
+        return Ok(());
+    }
+    // A filter selects only the present mount and namespace, so an earlier event shows that they existed.
+    let earlier_page: HistoryPage = api.native_post("history/list", &earlier_query).await?;
+    if !earlier_page.changes.is_empty() {
+        return Ok(());
+    }
+    let has_mount = location.mount.is_some() || request.secrets.is_some();
     for (kind, is_selected) in [("namespace", location.namespace.is_some()), ("mount", has_mount)] {
         let filter = ConfigurationFilter {
             kind: Some(kind.to_owned()),
@@ -277,7 +302,7 @@ pub(super) async fn check_hidden_replacement(
                 .await?
                 .has_hidden_events
         {
-            let reason = "all that changed in it is new, and you may not see whether it replaced another since that time. Undo \
+            let reason = "nothing in it is from that time, and you may not see whether it was deleted or replaced since. Undo \
                           single changes with `conclave undo CHANGE`, or ask someone who has `audit`";
             report
                 .obstacles

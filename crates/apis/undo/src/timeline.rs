@@ -121,11 +121,7 @@ impl Timelines {
             let obstacle_count = report.obstacles.len();
             namespaces::check_location(api, request, to_ms, report).await?;
             selection::check_mount(api, request, to_ms, report).await?;
-            if request.delete_new
-                && selected.is_restricted
-                && report.obstacles.len() == obstacle_count
-                && selected.are_all_new()
-            {
+            if selected.is_restricted && report.obstacles.len() == obstacle_count && selected.are_all_new() {
                 selection::check_hidden_replacement(api, request, to_ms, report).await?;
             }
             // The events may be those of another namespace or mount, which must stay as it is.
@@ -298,7 +294,7 @@ impl Events {
         Self::read(api, query, None).await
     }
 
-    /// Whether there are events, and they show the creation of each of their objects.
+    /// Whether the events, if any, show the creation of each of their objects.
     fn are_all_new(&self) -> bool {
         let mut is_new_by_id = BTreeMap::new();
         for Entry { event, .. } in &self.secrets {
@@ -309,7 +305,7 @@ impl Events {
                 .entry(&event.object)
                 .or_insert(event.difference.before.is_none());
         }
-        !is_new_by_id.is_empty() && is_new_by_id.into_values().all(|is_new| is_new)
+        is_new_by_id.into_values().all(|is_new| is_new)
     }
 
     /// Without `selected_change`, all events are selected.

@@ -179,7 +179,8 @@ async fn holders_are_shown_or_unknown() {
     }
 
     // So does the index of roles, and more holders than a page has are counted once each.
-    let vault = Vault::root(&cluster);
+    let writer = admin.with_rules("writer", &[("auth/machines/role/*", "create update")]);
+    let vault = Vault::with_token(&cluster, writer.token.as_deref().expect("a token"));
     for (policy, count) in [("by-id", json!(300)), ("other", json!(null))] {
         for number in 0..300 {
             let body = json!({ "token_policies": policy });

@@ -241,15 +241,27 @@ async fn a_selection_that_cannot_match_is_no_success() {
     let all = "create read update delete list";
     let member = admin.with_rules("member", &[("team/*", all), ("replaced/kv/*", all)]);
     for mount in ["team", "replaced/kv"] {
-        let undo = format!("undo --to {time} --mount {mount} --delete-new --yes");
-        member.expect(&undo, 1, &["whether it replaced another"]);
+        for option in ["", " --delete-new"] {
+            let undo = format!("undo --to {time} --mount {mount} --yes{option}");
+            member.expect(&undo, 1, &["whether it was deleted or replaced"]);
+        }
         assert_eq!(admin.succeed(&format!("get {mount}//new")), "kept");
     }
-    member.expect(
-        &format!("undo --to {time} --prefix gone// --yes"),
-        1,
-        &["no mount at the path"],
-    );
+    admin.succeed("mount create unrelated");
+    let time = start_of_last_change(&admin);
+    let undo = |selection: &str| format!("undo --to {time} {selection} --delete-new --yes");
+    member.expect(&undo("--prefix gone//"), 1, &["no mount at the path"]);
+    // An older secret shows that the mount is the one of that time.
+    put(&admin, "team//newer", "one");
+    member.expect(&undo("--mount team"), 0, &["Changed 1 object"]);
+
+    // Hidden changes in other namespaces do not concern a token's own.
+    admin.succeed("api write auth/approle/role/web token_ttl=90");
+    let text = r#"path "*" { capabilities = ["read", "list"] }"#;
+    admin.succeed_with("policy write reader - --namespace restored", text);
+    let token = admin.succeed("token create --policy reader --namespace restored");
+    let tenant = admin.with_token(token.trim());
+    tenant.expect(&undo("--kind role --namespace restored"), 0, &["nothing to undo"]);
 }
 
 #[tokio::test]

@@ -57,6 +57,8 @@ struct Restriction {
     is_readable: Box<PathFilter>,
     /// The decisions about secrets so far.
     visible_secrets: BTreeMap<FullName, bool>,
+    /// The query's namespace, if that is the token's own. The token did not guess it, so hidden events elsewhere do not count.
+    own_namespace: Option<String>,
 }
 
 /// Rejects a malformed query, before it is audited.
@@ -124,6 +126,17 @@ impl<'a> EventFilter<'a> {
             // As for the native API's views of policies and mounts.
             None => Some(Box::new(move |_, _| is_operator)),
         };
+        let namespace = query
+            .configuration
+            .as_ref()
+            .and_then(|filter| filter.namespace.as_deref());
+        let own_namespace = match (namespace, call.credential.token()) {
+            (Some(namespace), Some(token)) if is_restricted => {
+                let own_namespace = token.describe().await?.namespace;
+                (namespace.trim_matches('/') == own_namespace).then_some(own_namespace)
+            }
+            _ => None,
+        };
         Ok(Self {
             call,
             query,
@@ -132,6 +145,7 @@ impl<'a> EventFilter<'a> {
             restriction: is_readable.map(|is_readable| Restriction {
                 is_readable,
                 visible_secrets: BTreeMap::new(),
+                own_namespace,
             }),
             has_hidden_events: false,
             hidden_parents: BTreeMap::new(),
@@ -261,6 +275,13 @@ impl<'a> EventFilter<'a> {
         let Some(restriction) = &self.restriction else {
             return is_selected;
         };
+        if let Some(own_namespace) = &restriction.own_namespace
+            && location
+                .namespace
+                .is_none_or(|namespace| namespace.as_str() != own_namespace)
+        {
+            return false;
+        }
         let counts_if_hidden = self.query.configuration.as_ref().is_none_or(|filter| {
             filter.name.is_none()
                 && filter.object.is_none()
