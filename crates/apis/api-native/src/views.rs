@@ -202,12 +202,21 @@ async fn visible_mounts(call: &Call, filter: &MountFilter) -> Result<Vec<Arc<Loc
     let Some((_, mut mounts)) = mounts_below(call, request.namespace.as_deref(), filter).await? else {
         return Ok(Vec::new());
     };
-    match token {
-        _ if sees_all_mounts(call) => {}
-        Some(token) => token.retain_usable(&mut mounts).await?,
-        None => retain_granted(call, &mut mounts),
-    }
+    retain_usable(call, &mut mounts).await?;
     Ok(mounts)
+}
+
+/// Keeps the mounts in which the caller has a permission.
+pub(super) async fn retain_usable(
+    call: &Call,
+    mounts: &mut Vec<Arc<LocatedMount>>,
+) -> Result<(), OperationError> {
+    match call.credential.token() {
+        _ if sees_all_mounts(call) => {}
+        Some(token) => token.retain_usable(mounts).await?,
+        None => retain_granted(call, mounts),
+    }
+    Ok(())
 }
 
 async fn wait_for_current_mounts(call: &Call) -> Result<(), NativeError> {

@@ -3,7 +3,7 @@
 
 use crate::{
     obstacle,
-    selection::named_filter,
+    selection::{HIDDEN_REPLACEMENT, named_filter},
     timeline::{Entry, Events},
 };
 use conclave_proto::{
@@ -95,7 +95,11 @@ async fn why_not_back(
     // A namespace that was deleted before that time can have been restored after it.
     let since_ms = to_ms.saturating_sub(RECOVERY_PERIOD_MS);
     let filter = named_filter(parent, "namespace", name);
-    let mut events = Events::of_configuration(api, filter, since_ms, None).await?;
+    let mut events = Events::of_configuration(api, filter.clone(), since_ms, None).await?;
+    if events.may_hide_replacement() {
+        let later_events = Events::of_configuration(api, filter, to_ms, None).await?;
+        return Ok(later_events.may_hide_replacement().then_some(HIDDEN_REPLACEMENT));
+    }
     // The filter ignores case, unlike paths.
     events.objects.retain(|entry| entry.event.name == name);
     let entries = events.objects.as_slice();

@@ -5,7 +5,7 @@ use crate::{
     timeline::{Events, configuration_events},
 };
 use conclave_proto::{
-    history::{ConfigurationFilter, HistoryPage, HistoryQuery, SecretFilter},
+    history::{ConfigurationFilter, SecretFilter},
     messages::ErrorCode,
     printed_name,
     store::{Location, SecretPage},
@@ -20,6 +20,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 const MATCHES_NOTHING: &str = "it does not exist, and has not changed since that time; check the name";
+pub(super) const HIDDEN_REPLACEMENT: &str = "you may not see whether it was deleted or replaced since that time. Undo single \
+                                             changes with `conclave undo CHANGE`, or ask someone who has `audit`";
 
 /// Gives the selected mount its own namespace and path. History compares only the full path, so the caller's `mount` can
 /// start with namespaces, but the checks look each of those up.
@@ -234,81 +236,21 @@ pub(super) async fn check_mount(
     }
     let namespace = location.namespace.as_deref().unwrap_or_default();
     let filter = named_filter(namespace, "mount", location.mount.as_deref().unwrap_or("secret"));
-    let events = configuration_events(api, filter, to_ms).await?;
-    let earlier = events.first().and_then(|event| event.difference.before.as_ref());
-    let present = events.last().and_then(|event| event.difference.after.as_ref());
-    if let Some(accessor) = text_field(earlier, "accessor")
+    let events = Events::of_configuration(api, filter, to_ms, None).await?;
+    let (first, last) = (events.objects.first(), events.objects.last());
+    let earlier = first.and_then(|entry| entry.event.difference.before.as_ref());
+    let present = last.and_then(|entry| entry.event.difference.after.as_ref());
+    let subject = format!("mount {location}");
+    if events.may_hide_replacement() {
+        report.obstacles.push(obstacle(&subject, HIDDEN_REPLACEMENT));
+    } else if let Some(accessor) = text_field(earlier, "accessor")
         && text_field(present, "accessor") != Some(accessor)
     {
         let reason = format!(
             "another mount had this path at that time. If it was deleted, `conclave mount restore {accessor} --to PATH` \
              brings it back"
         );
-        report
-            .obstacles
-            .push(obstacle(&format!("mount {location}"), reason));
-    }
-    Ok(())
-}
-
-/// For a restricted caller's selection without an object of that time: lists an obstacle if its mount or namespace may have been
-/// deleted or replaced in a change that the caller cannot see.
-pub(super) async fn check_hidden_replacement(
-    api: &Api,
-    request: &UndoRequest,
-    to_ms: u64,
-    report: &mut UndoReport,
-) -> Result<(), TaskError> {
-    let mut earlier_query = HistoryQuery {
-        until_ms: Some(to_ms),
-        limit: Some(1),
-        events_per_change: Some(1),
-        ..HistoryQuery::default()
-    };
-    let location = match (&request.secrets, &request.configuration) {
-        (Some(SecretFilter { location, .. }), _) => {
-            earlier_query.secrets = Some(SecretFilter {
-                location: location.clone(),
-                ..SecretFilter::default()
-            });
-            Location::new(location.namespace.as_deref(), location.mount.as_deref())
-        }
-        (None, Some(filter)) => {
-            earlier_query.configuration = Some(ConfigurationFilter {
-                namespace: filter.namespace.clone(),
-                mount: filter.mount.clone(),
-                ..ConfigurationFilter::default()
-            });
-            Location::new(filter.namespace.as_deref(), filter.mount.as_deref())
-        }
-        (None, None) => return Ok(()),
-    };
-    if location.is_default() {
-        return Ok(());
-    }
-    // A filter selects only the present mount and namespace, so an earlier event shows that they existed.
-    let earlier_page: HistoryPage = api.native_post("history/list", &earlier_query).await?;
-    if !earlier_page.changes.is_empty() {
-        return Ok(());
-    }
-    let has_mount = location.mount.is_some() || request.secrets.is_some();
-    for (kind, is_selected) in [("namespace", location.namespace.is_some()), ("mount", has_mount)] {
-        let filter = ConfigurationFilter {
-            kind: Some(kind.to_owned()),
-            ..ConfigurationFilter::default()
-        };
-        if is_selected
-            && Events::of_configuration(api, filter, to_ms, None)
-                .await?
-                .has_hidden_events
-        {
-            let reason = "nothing in it is from that time, and you may not see whether it was deleted or replaced since. Undo \
-                          single changes with `conclave undo CHANGE`, or ask someone who has `audit`";
-            report
-                .obstacles
-                .push(obstacle(&format!("the selected {kind}"), reason));
-            break;
-        }
+        report.obstacles.push(obstacle(&subject, reason));
     }
     Ok(())
 }

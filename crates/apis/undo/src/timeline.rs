@@ -121,9 +121,6 @@ impl Timelines {
             let obstacle_count = report.obstacles.len();
             namespaces::check_location(api, request, to_ms, report).await?;
             selection::check_mount(api, request, to_ms, report).await?;
-            if selected.is_restricted && report.obstacles.len() == obstacle_count && selected.are_all_new() {
-                selection::check_hidden_replacement(api, request, to_ms, report).await?;
-            }
             // The events may be those of another namespace or mount, which must stay as it is.
             if report.obstacles.len() > obstacle_count {
                 return Ok(Self::default());
@@ -294,18 +291,9 @@ impl Events {
         Self::read(api, query, None).await
     }
 
-    /// Whether the events, if any, show the creation of each of their objects.
-    fn are_all_new(&self) -> bool {
-        let mut is_new_by_id = BTreeMap::new();
-        for Entry { event, .. } in &self.secrets {
-            is_new_by_id.entry(&event.id).or_insert(event.is_new);
-        }
-        for Entry { event, .. } in &self.objects {
-            is_new_by_id
-                .entry(&event.object)
-                .or_insert(event.difference.before.is_none());
-        }
-        is_new_by_id.into_values().all(|is_new| is_new)
+    /// For a query by the path of a mount or namespace. A caller who sees one event of a path sees them all.
+    pub(super) fn may_hide_replacement(&self) -> bool {
+        self.has_hidden_events && self.objects.is_empty()
     }
 
     /// Without `selected_change`, all events are selected.

@@ -251,8 +251,13 @@ async fn a_selection_that_cannot_match_is_no_success() {
     let time = start_of_last_change(&admin);
     let undo = |selection: &str| format!("undo --to {time} {selection} --delete-new --yes");
     member.expect(&undo("--prefix gone//"), 1, &["no mount at the path"]);
-    // An older secret shows that the mount is the one of that time.
+    // Neither other mounts' deletions nor a move and return make it another mount.
     put(&admin, "team//newer", "one");
+    for command in ["mount delete unrelated --yes", "mount move team away --yes"] {
+        admin.succeed(command);
+    }
+    member.expect(&undo("--mount team"), 1, &["whether it was deleted or replaced"]);
+    admin.succeed("mount move away team --yes");
     member.expect(&undo("--mount team"), 0, &["Changed 1 object"]);
 
     // Hidden changes in other namespaces do not concern a token's own.
@@ -262,6 +267,24 @@ async fn a_selection_that_cannot_match_is_no_success() {
     let token = admin.succeed("token create --policy reader --namespace restored");
     let tenant = admin.with_token(token.trim());
     tenant.expect(&undo("--kind role --namespace restored"), 0, &["nothing to undo"]);
+}
+
+#[tokio::test]
+async fn an_older_mount_that_took_the_path_stays_as_it_is() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("mount create team");
+    admin.succeed("mount create older");
+    put(&admin, "older//db", "one");
+    let member = admin.with_rules("member", &[("team/*", "create read update delete list")]);
+    let time = start_of_last_change(&admin);
+    admin.succeed("mount delete team --yes");
+    admin.succeed("mount move older team --yes");
+    put(&admin, "team//db", "two");
+    let undo = format!("undo --to {time} --mount team --yes");
+    member.expect(&undo, 1, &["whether it was deleted or replaced"]);
+    admin.expect(&undo, 1, &["another mount had this path"]);
+    assert_eq!(admin.succeed("get team//db"), "two");
 }
 
 #[tokio::test]

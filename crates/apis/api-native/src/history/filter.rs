@@ -1,6 +1,9 @@
 //! Checks a query, and decides which events it selects and the caller may see.
 
-use super::describe::{Locations, location_of};
+use super::{
+    describe::{Locations, location_of},
+    replacement::PathQuery,
+};
 use crate::{audit::invalid_field, call::Call, errors::NativeError};
 use conclave_api::token_auth::{PathFilter, SecretAccess};
 use conclave_audit::history_note::ObjectChange;
@@ -45,7 +48,7 @@ pub(super) struct EventFilter<'a> {
     locations: &'a Locations,
     pub(super) selection: HistorySelection,
     /// `None` if the caller has `audit`, and so sees everything.
-    restriction: Option<Restriction>,
+    restriction: Option<Restriction<'a>>,
     /// See [`conclave_proto::history::HistoryPage::has_hidden_events`]. It must not confirm a name that the caller guesses.
     pub(super) has_hidden_events: bool,
     /// See [`conclave_proto::history::HistoryPage::hidden_parents`].
@@ -53,12 +56,13 @@ pub(super) struct EventFilter<'a> {
 }
 
 /// What a caller without `audit` may see.
-struct Restriction {
+struct Restriction<'a> {
     is_readable: Box<PathFilter>,
     /// The decisions about secrets so far.
     visible_secrets: BTreeMap<FullName, bool>,
     /// The query's namespace, if that is the token's own. The token did not guess it, so hidden events elsewhere do not count.
     own_namespace: Option<String>,
+    path_query: Option<PathQuery<'a>>,
 }
 
 /// Rejects a malformed query, before it is audited.
@@ -137,6 +141,10 @@ impl<'a> EventFilter<'a> {
             }
             _ => None,
         };
+        let path_query = match &query.configuration {
+            Some(filter) if is_restricted => PathQuery::new(call, filter, locations).await?,
+            _ => None,
+        };
         Ok(Self {
             call,
             query,
@@ -146,6 +154,7 @@ impl<'a> EventFilter<'a> {
                 is_readable,
                 visible_secrets: BTreeMap::new(),
                 own_namespace,
+                path_query,
             }),
             has_hidden_events: false,
             hidden_parents: BTreeMap::new(),
@@ -301,7 +310,9 @@ impl<'a> EventFilter<'a> {
         if paths.any(|path| is_readable(path.as_str())) {
             return is_selected;
         }
-        self.has_hidden_events |= counts_if_hidden;
+        let path_query = restriction.path_query.as_ref();
+        self.has_hidden_events |=
+            counts_if_hidden || path_query.is_some_and(|query| query.may_be_replaced_by(object, is_selected));
         if let Some(parent_id) = object.path.strip_prefix(GROUP_BY_ID)
             && let Some(groups) = object.difference.members.get("member_group_ids")
         {

@@ -5,10 +5,12 @@
 //! | `filter` | checks a query, and decides which events it selects and the caller may see |
 //! | `describe` | converts an event to its wire form, with today's paths |
 //! | `page` | groups events into the changes of one page |
+//! | `replacement` | tells a restricted caller that a mount or namespace may have been replaced |
 
 mod describe;
 mod filter;
 mod page;
+mod replacement;
 
 use crate::{
     call::{Call, Json},
