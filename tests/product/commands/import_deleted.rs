@@ -14,7 +14,6 @@ use std::{
     future::pending,
     process::{Command, Output},
     sync::{Arc, Mutex, MutexGuard},
-    time::SystemTime,
 };
 
 #[tokio::test]
@@ -119,46 +118,6 @@ async fn a_killed_import_exposes_no_deleted_version_without_its_journal() {
     // No record is left.
     let output = import(&[]).await;
     assert!(output.status.success(), "{output:?}");
-}
-
-#[tokio::test]
-async fn an_old_journal_deletes_nothing_without_confirmation() {
-    for is_restored in [true, false] {
-        let cluster = TestCluster::builder().nodes(1).start().await;
-        let source = MockVault::start().await;
-        // Version 1 is the only one, so that the mock can leave it readable.
-        source.state().deleted = [1].into();
-        let journal = cluster.path().join("journal");
-        let undelete = ["--undelete", journal.to_str().expect("a path in UTF-8")];
-        source.kill_import_while_undeleted(&cluster, &undelete).await;
-        let entry = fs::read_dir(&journal).expect("a directory").next();
-        let path = entry.expect("a file").expect("an entry").path();
-        let file = File::open(&path).expect("it opens");
-        file.set_modified(SystemTime::UNIX_EPOCH).expect("it is set");
-
-        let output = source
-            .import(&cluster, &undelete)
-            .output()
-            .await
-            .expect("it runs");
-        assert_eq!(output.status.code(), Some(5), "{output:?}");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(stderr.contains("restored on purpose"), "{output:?}");
-        assert_eq!(source.state().open, Some(1));
-
-        if is_restored {
-            fs::rename(&path, path.with_extension("restored")).expect("it is renamed");
-        } else {
-            file.set_modified(SystemTime::now()).expect("it is set");
-        }
-        let output = source
-            .import(&cluster, &undelete)
-            .output()
-            .await
-            .expect("it runs");
-        assert!(output.status.success(), "{output:?}");
-        assert_eq!(source.state().open, is_restored.then_some(1));
-    }
 }
 
 #[tokio::test]

@@ -4,9 +4,6 @@
 //! Invariant: a journal file exists from before a version is undeleted until after it is deleted again. So
 //! after any interruption, the next import with the same directory finds the leftovers and deletes them
 //! first.
-//!
-//! The source does not show who undeleted a version, or when. So the user must confirm an old journal file,
-//! because the version's owner may have restored it on purpose since.
 
 use super::super::report::join_numbers;
 use crate::{
@@ -25,7 +22,6 @@ use std::{
     fs,
     io::{self, Write},
     path::{Path, PathBuf},
-    time::Duration,
 };
 use tokio::task::spawn_blocking;
 
@@ -47,10 +43,6 @@ struct JournalEntry {
 }
 
 const JOURNAL_EXTENSION: &str = "undeleted";
-/// The user gives a journal file this extension to keep its versions readable.
-const RESTORED_EXTENSION: &str = "restored";
-/// An older journal file needs confirmation.
-const UNCONFIRMED_AGE_MAX: Duration = Duration::from_secs(60 * 60);
 /// More than the journal file of any secret needs.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -75,35 +67,10 @@ impl UndeleteLog for UndeleteJournal {
             CliError::Invalid(reason) => ClientError::Invalid(reason),
             error => ClientError::Other(error.to_string()),
         })?;
-        let old_entries: Vec<String> = entries
-            .iter()
-            .filter(|entry| self.needs_confirmation(&entry.secret))
-            .map(|entry| {
-                let (path, versions) = (self.path(&entry.secret), join_numbers(&entry.versions));
-                format!("version {versions} of {} ({})", entry.secret, path.display())
-            })
-            .collect();
-        if !old_entries.is_empty() {
-            return Err(ClientError::Invalid(format!(
-                "an import was interrupted more than an hour ago, so these versions may have been left \
-                 undeleted at the source, or restored on purpose since: {}. To delete a version again, run \
-                 `touch` on its file; to keep it readable, change the file's extension to \
-                 .{RESTORED_EXTENSION}. Then repeat this command",
-                old_entries.join(", ")
-            )));
-        }
         Ok(entries
             .into_iter()
             .map(|entry| (entry.secret, entry.versions))
             .collect())
-    }
-
-    fn is_restored(&self, secret: &str, version: u32) -> bool {
-        let path = self.path(secret).with_extension(RESTORED_EXTENSION);
-        text::read(&path, FILE_BYTES_MAX)
-            .ok()
-            .and_then(|text| serde_json::from_str::<JournalEntry>(&text).ok())
-            .is_some_and(|entry| entry.store == self.store && entry.versions.contains(&version))
     }
 }
 
@@ -130,9 +97,6 @@ impl UndeleteJournal {
         for journal_entry in self.leftovers()? {
             format.print_to(Stream::Error, &json!({"undeleted": journal_entry}), || {
                 let (secret, versions) = (&journal_entry.secret, join_numbers(&journal_entry.versions));
-                if self.needs_confirmation(secret) {
-                    return format!("{secret}: version {versions} may be left undeleted at the source");
-                }
                 format!(
                     "{secret}: version {versions} is left undeleted at the source; the next import with \
                      the same --undelete deletes it"
@@ -140,13 +104,6 @@ impl UndeleteJournal {
             })?;
         }
         Ok(())
-    }
-
-    /// Whether a secret's journal file is too old to act on without the user's confirmation.
-    fn needs_confirmation(&self, secret: &str) -> bool {
-        fs::metadata(self.path(secret))
-            .and_then(|metadata| metadata.modified())
-            .is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age > UNCONFIRMED_AGE_MAX))
     }
 
     /// The versions that an interrupted import left undeleted.

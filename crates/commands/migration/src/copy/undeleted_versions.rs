@@ -134,11 +134,9 @@ impl UndeleteRecords {
         let prefix = key_prefix(&source.id);
         if !is_dry_run {
             for (secret, version) in undeleted_versions(ledger, &source.id) {
-                if !journal.is_restored(&secret, version) {
-                    source.delete_again(&secret, &[version]).await?;
-                    notes.push(deleted_again_note(&secret, &[version]));
-                }
+                source.delete_again(&secret, &[version]).await?;
                 ledger.set(format!("{prefix}{secret}"), None);
+                notes.push(deleted_again_note(&secret, &[version]));
             }
             ledger.save().await?;
         }

@@ -26,11 +26,6 @@ pub trait UndeleteLog {
 
     /// The secrets and versions that an interrupted import left undeleted.
     fn undeleted(&self) -> Result<Vec<(String, Vec<u32>)>, ClientError>;
-
-    /// Whether the user confirmed that a recorded version was restored on purpose, so that it must stay readable.
-    fn is_restored(&self, _secret: &str, _version: u32) -> bool {
-        false
-    }
 }
 
 pub(crate) fn deleted_again_note(secret: &str, versions: &[u32]) -> String {
