@@ -61,7 +61,11 @@ async fn tasks_follow_a_moved_auth_method() {
 #[tokio::test]
 async fn a_team_shows_that_its_mount_was_upgraded_or_moved() {
     let fixture = Fixture::start().await;
-    let state = async || fixture.json("team show a").await["state"].clone();
+    let state = async || {
+        let state = fixture.json("team show a").await["state"].clone();
+        assert_eq!(fixture.json("team list").await["teams"][0]["state"], state);
+        state
+    };
     fixture
         .root
         .post("sys/mounts/old", json!({"type": "kv"}))
@@ -77,7 +81,10 @@ async fn a_team_shows_that_its_mount_was_upgraded_or_moved() {
     fixture.run("team change a").await;
     assert_eq!(state().await, "complete");
 
+    fixture.run("app create job --read old//data/ --approle").await;
+    assert_eq!(fixture.json("app list").await["apps"][0]["state"], "complete");
     remount(&fixture, "old", "new").await;
+    assert_eq!(fixture.json("app list").await["apps"][0]["state"], "incomplete");
     assert_eq!(state().await, "incomplete");
     assert_contains(
         &fixture.run("team change a --read shared/").await,

@@ -32,7 +32,7 @@ use crate::{
     },
 };
 use conclave_proto::tasks::{
-    ListPage, ListRequest, RemoveRequest, TaskReport,
+    Access, Grant, ListPage, ListRequest, RemoveRequest, TaskReport,
     apps::{App, AppDetails, AppLogin, AppRequest, AppResult, AppSettings, ShowAppRequest},
 };
 use futures::FutureExt;
@@ -75,11 +75,17 @@ pub async fn revoke_tokens(api: Api, request: RemoveRequest) -> Result<TaskRepor
 }
 
 pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<App>, TaskError> {
-    status::list(&api, SetupKind::App, request, |name, settings, status| App {
-        name,
-        settings,
-        status,
-    })
+    status::list(
+        &api,
+        SetupKind::App,
+        request,
+        access_of,
+        |name, settings, status| App {
+            name,
+            settings,
+            status,
+        },
+    )
     .await
 }
 
@@ -257,6 +263,10 @@ fn has_own_entity(
         api.facts().require_version_15("--own-entity")?;
     }
     Ok(is_requested || (is_ci && old.map_or(api.facts().has_version_15(), |old| old.own_entity)))
+}
+
+fn access_of(settings: &AppSettings) -> (&[Access], &[Grant]) {
+    (&settings.access, &settings.grants)
 }
 
 fn role_path(name: &str, settings: &AppSettings) -> String {

@@ -2,12 +2,15 @@
 
 use super::{
     POLICIES_PATH, SetupKind, SetupName,
-    access::KvMounts,
+    access::{KvMounts, validate, validate_grants},
     objects::{self, ExistingObject},
     record::{Phase, StoredPolicy},
     rules::Rules,
 };
-use crate::{Api, TaskError, permissions::Permissions};
+use crate::{
+    Api, TaskError,
+    permissions::{Permissions, unless_denied},
+};
 use conclave_proto::{
     messages::ErrorCode,
     tasks::{Access, Grant, ListPage, ListRequest, ObjectState, ObjectStatus, SetupState, SetupStatus},
@@ -18,11 +21,15 @@ const PAGE_SIZE: usize = 100;
 /// Each item takes an audited read of its policy, and one of its role or group.
 const PAGE_SIZE_MAX: usize = 200;
 
+/// Returns what a setup's settings give access to.
+type AccessOf<S> = fn(&S) -> (&[Access], &[Grant]);
+
 /// A page of the setups of one kind. `to_item` gets the name, the settings and the status of each.
 pub(crate) async fn list<S: DeserializeOwned, T>(
     api: &Api,
     kind: SetupKind,
     request: ListRequest,
+    access_of: AccessOf<S>,
     to_item: fn(String, S, SetupStatus) -> T,
 ) -> Result<ListPage<T>, TaskError> {
     let limit = request.limit.unwrap_or(PAGE_SIZE);
@@ -44,12 +51,23 @@ pub(crate) async fn list<S: DeserializeOwned, T>(
         next: (setups.len() > limit).then(|| setups[limit - 1].name.clone()),
     };
     setups.truncate(limit);
+    let mut rows = Vec::new();
+    let (mut all_access, mut all_grants) = (Vec::<Access>::new(), Vec::<Grant>::new());
     for setup in setups {
         match read_policy(api, &setup).await {
-            Ok(Some(policy)) if policy.is_managed => match policy.settings() {
+            Ok(Some(policy)) if policy.is_managed => match policy.settings::<S>() {
                 Some(settings) => {
                     let status = listed_status(api, &policy).await?;
-                    page.items.push(to_item(setup.name, settings, status));
+                    let (access, grants) = access_of(&settings);
+                    // A forged header must not fail the lookup for all other setups.
+                    let needs_mounts = status.state == SetupState::Complete
+                        && validate(access).is_ok()
+                        && validate_grants(grants).is_ok();
+                    if needs_mounts {
+                        all_access.extend_from_slice(access);
+                        all_grants.extend_from_slice(grants);
+                    }
+                    rows.push((setup.name, settings, status, needs_mounts.then_some(policy.rules)));
                 }
                 None => page.unreadable.push(setup.policy()),
             },
@@ -57,6 +75,19 @@ pub(crate) async fn list<S: DeserializeOwned, T>(
             Err(error) if error.is_denied() => page.unreadable.push(setup.policy()),
             Err(error) => return Err(error),
         }
+    }
+    // One lookup serves the whole page.
+    let (mut permissions, mut mounts) = (Permissions::default(), None);
+    if !all_access.is_empty() || !all_grants.is_empty() {
+        mounts = unless_denied(KvMounts::find(api, &mut permissions, &all_access, &all_grants).await)?;
+    }
+    for (name, settings, mut status, rules) in rows {
+        if let (Some(mounts), Some(rules)) = (&mounts, &rules) {
+            let (access, grants) = access_of(&settings);
+            compare_mounts(&mut status, mounts, &permissions, access, grants, rules);
+            status.objects.clear();
+        }
+        page.items.push(to_item(name, settings, status));
     }
     Ok(page)
 }
@@ -148,6 +179,19 @@ pub(crate) async fn check_mounts(
 ) -> Result<KvMounts, TaskError> {
     let mut permissions = Permissions::default();
     let mounts = KvMounts::find(api, &mut permissions, access, grants).await?;
+    compare_mounts(status, &mounts, &permissions, access, grants, rules);
+    Ok(mounts)
+}
+
+/// Like [`check_mounts`], for mounts that were already looked up with these permissions.
+fn compare_mounts(
+    status: &mut SetupStatus,
+    mounts: &KvMounts,
+    permissions: &Permissions,
+    access: &[Access],
+    grants: &[Grant],
+    rules: &Rules,
+) {
     let state = match permissions.has_denial() {
         true => ObjectState::Unknown,
         false => ObjectState::Missing,
@@ -165,7 +209,6 @@ pub(crate) async fn check_mounts(
             policy.state = ObjectState::Outdated;
         }
     }
-    Ok(mounts)
 }
 
 /// Adds an object to a status, whose state then reflects it.

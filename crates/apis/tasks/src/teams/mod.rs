@@ -18,7 +18,8 @@ use crate::{
     },
 };
 use conclave_proto::tasks::{
-    ListPage, ListRequest, ObjectState, RemoveRequest, SetupState, SetupStatus, ShowRequest, TaskReport,
+    Access, Grant, ListPage, ListRequest, ObjectState, RemoveRequest, SetupState, SetupStatus, ShowRequest,
+    TaskReport,
     teams::{MemberState, OtherMember, ProviderGroup, Team, TeamRequest, TeamResult, TeamSettings, TeamUser},
 };
 use conclave_vault_client::objects::{Entity, Group};
@@ -42,7 +43,7 @@ pub async fn remove(api: Api, request: RemoveRequest) -> Result<TaskReport, Task
 }
 
 pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<Team>, TaskError> {
-    let mut page = status::list(&api, SetupKind::Team, request, to_team).await?;
+    let mut page = status::list(&api, SetupKind::Team, request, access_of, to_team).await?;
     let mut permissions = Permissions::default();
     let has_groups = page.items.iter().any(|team| team.settings.sso_path.is_some());
     let mounts = providers(&api, &mut permissions, has_groups).await?;
@@ -309,6 +310,10 @@ async fn providers(
         true => AuthMounts::read(api, permissions).await,
         false => Ok(AuthMounts::default()),
     }
+}
+
+fn access_of(settings: &TeamSettings) -> (&[Access], &[Grant]) {
+    (&settings.access, &settings.grants)
 }
 
 fn to_team(name: String, mut settings: TeamSettings, status: SetupStatus) -> Team {
