@@ -6,7 +6,12 @@ use conclave_cli_connection::{
     location::{LocationArgs, NameKind},
 };
 use conclave_cli_io::CliError;
-use conclave_proto::history::{ConfigurationFilter, SecretFilter};
+use conclave_client::ClientError;
+use conclave_proto::{
+    history::{ConfigurationFilter, SecretFilter},
+    store::Location,
+};
+use futures::FutureExt;
 
 const KINDS: [&str; 12] = [
     "secret",
@@ -77,6 +82,7 @@ impl Selection {
                 "--prefix selects secrets; select other objects with --name".to_owned(),
             )),
             Some(kind) => {
+                let location = resolve_mount(connection, location).boxed_local().await?;
                 let filter = ConfigurationFilter {
                     namespace: Some(location.namespace.unwrap_or_default()),
                     kind: (kind != "configuration").then(|| kind.replace('-', " ")),
@@ -88,4 +94,25 @@ impl Selection {
             }
         }
     }
+}
+
+/// Gives the selected mount its own namespace and path. `--mount` can start with namespaces, but a filter for configuration
+/// compares the two separately.
+async fn resolve_mount(connection: &Connection, location: Location) -> Result<Location, CliError> {
+    let mount_path = location.mount.as_deref().unwrap_or_default();
+    if !mount_path.contains('/') || mount_path.starts_with("auth/") {
+        return Ok(location);
+    }
+    let client = connection.client()?;
+    let mounts = match client.mounts(location.namespace.as_deref()).await {
+        Err(error @ ClientError::Unavailable(_)) => return Err(error.into()),
+        // The command's own request reports a missing permission or namespace.
+        mounts => mounts.unwrap_or_default(),
+    };
+    let path = location.to_string();
+    let mount_location = mounts
+        .iter()
+        .map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)))
+        .find(|other| other.to_string() == path);
+    Ok(mount_location.unwrap_or(location))
 }

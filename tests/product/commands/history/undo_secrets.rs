@@ -270,6 +270,25 @@ async fn a_selection_that_cannot_match_is_no_success() {
 }
 
 #[tokio::test]
+async fn the_mount_of_a_role_can_start_with_its_namespace() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("namespace create eu");
+    admin.succeed("auth create approle --namespace eu");
+    admin.succeed("api write auth/approle/role/web token_ttl=60 --namespace eu");
+    put(&admin, "app/db", "one");
+    let time = start_of_last_change(&admin);
+    admin.succeed("api write auth/approle/role/web token_ttl=90 --namespace eu");
+    let selection = "--kind role --mount eu/auth/approle";
+    admin.expect(&format!("history {selection}"), 0, &["token_ttl changed"]);
+    admin.expect(
+        &format!("undo --to {time} {selection} --yes"),
+        0,
+        &["Changed 1 object"],
+    );
+}
+
+#[tokio::test]
 async fn an_older_mount_that_took_the_path_stays_as_it_is() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
