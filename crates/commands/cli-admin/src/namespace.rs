@@ -280,12 +280,12 @@ impl<'a> ChildNamespace<'a> {
         format: Format,
     ) -> Result<(), CliError> {
         let (session, path) = (self.session, &self.path);
-        if matches!(
-            session.look_up::<IgnoredAny>(self.read_request()).await?,
-            Lookup::Missing
-        ) {
-            return if_exists.on_missing(self.not_found(), format);
-        }
+        // A restore by path fails if several deleted namespaces had that path.
+        let id = match session.look_up::<Value>(self.read_request()).await? {
+            Lookup::Found(namespace) => namespace["id"].as_str().map(str::to_owned),
+            Lookup::Missing => return if_exists.on_missing(self.not_found(), format),
+            Lookup::Denied => None,
+        };
         let mounts = session.client().mounts(Some(path)).await.unwrap_or_default();
         if let Some(mount) = mounts.iter().find(|mount| mount.namespace != *path) {
             let child = &mount.namespace;
@@ -301,7 +301,7 @@ impl<'a> ChildNamespace<'a> {
         };
         let effect = format!(
             "Its data is destroyed in seven days; until then `conclave namespace restore {}` restores it, but no token.",
-            shell_word(path)
+            shell_word(id.as_deref().unwrap_or(path.as_str()))
         );
         confirmation.require(&format!(
             "Delete the namespace {path} with all its secrets, policies, users and tokens?{known_mounts} {effect}"

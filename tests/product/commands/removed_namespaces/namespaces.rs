@@ -53,7 +53,7 @@ async fn a_namespace_comes_back_with_its_data_and_without_a_credential() {
     admin.expect(
         "namespace delete team --yes",
         0,
-        &["`conclave namespace restore team`"],
+        &["`conclave namespace restore "],
     );
     admin.expect(
         "namespace deleted",
@@ -113,7 +113,10 @@ async fn a_recreated_namespace_makes_room_for_the_old_one() {
         &["conclave namespace restore"],
     );
     admin.expect("namespace restore team", 5, &["another namespace is at team", id]);
-    admin.succeed("namespace delete team --yes");
+    let output = admin.succeed("namespace delete team --yes");
+    let newer = admin.json("namespace deleted")["namespaces"][0]["id"].take();
+    let command = format!("`conclave namespace restore {}`", newer.as_str().expect("an ID"));
+    assert!(output.contains(&command), "{output}");
     admin.expect("namespace restore team", 5, &["2 deleted namespaces"]);
     admin.expect(&format!("namespace restore {id}"), 0, &["# team/kv/"]);
     admin.succeed("mount restore team/kv");
