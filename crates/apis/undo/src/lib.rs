@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `timeline` | reads the events of the objects to undo |
 //! | `selection` | checks the time, mount and name of a return to a time |
+//! | `mounts` | checks that a mount is the one of that time |
 //! | `namespaces` | checks that a namespace is the one of that time |
 //! | `memberships` | lists the memberships that an undo of users or people leaves changed |
 //! | `secrets` | plans and executes the steps for secrets |
@@ -18,6 +19,7 @@
 
 mod configuration;
 mod memberships;
+mod mounts;
 mod namespaces;
 mod secrets;
 mod selection;

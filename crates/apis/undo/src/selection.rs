@@ -1,9 +1,6 @@
 //! Checks that the selection of a return to a time means what the caller expects. Otherwise an empty plan would look like success.
 
-use crate::{
-    obstacle,
-    timeline::{Events, configuration_events},
-};
+use crate::{obstacle, timeline::configuration_events};
 use conclave_proto::{
     history::{ConfigurationFilter, SecretFilter},
     messages::ErrorCode,
@@ -16,8 +13,7 @@ use conclave_tasks::{Api, GROUPS_PATH, TaskError, permissions::unless_denied};
 use conclave_types::time::format_time_ms;
 use jiff::Timestamp;
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use serde_json::json;
 
 const MATCHES_NOTHING: &str = "it does not exist, and has not changed since that time; check the name";
 pub(super) const HIDDEN_REPLACEMENT: &str = "you may not see whether it was deleted or replaced since that time. Undo single \
@@ -176,7 +172,7 @@ fn directories_in_mounts(
 }
 
 /// The directories of a mount's roles or users.
-fn directories_of(kind: &str, mount_path: &str, mount_type: &str) -> &'static [&'static str] {
+pub(super) fn directories_of(kind: &str, mount_path: &str, mount_type: &str) -> &'static [&'static str] {
     match (kind, mount_path.starts_with("auth/"), mount_type) {
         ("user", true, "userpass") => &["users/"],
         ("role", true, "approle" | "aws" | "jwt" | "kubernetes" | "oidc") => &["role/"],
@@ -213,103 +209,4 @@ async fn has_secret(api: &Api, filter: &SecretFilter) -> Result<Option<bool>, Ta
     let page: SecretPage = api.native_post("store/list", &body).await?;
     let has_match = !page.secrets.is_empty() || page.next.is_some() || !page.denied_directories.is_empty();
     Ok((has_match || !page.is_list_denied).then_some(has_match))
-}
-
-/// Lists an obstacle if another mount was at the selected path at that time. A filter selects only the present one.
-pub(super) async fn check_mount(
-    api: &Api,
-    request: &UndoRequest,
-    to_ms: u64,
-    report: &mut UndoReport,
-) -> Result<(), TaskError> {
-    let location = match (&request.secrets, &request.configuration) {
-        (Some(SecretFilter { location, .. }), _) => {
-            Location::new(location.namespace.as_deref(), location.mount.as_deref())
-        }
-        (None, Some(filter)) if filter.mount.is_some() => {
-            Location::new(filter.namespace.as_deref(), filter.mount.as_deref())
-        }
-        _ => return Ok(()),
-    };
-    if location.is_default() {
-        return Ok(());
-    }
-    let namespace = location.namespace.as_deref().unwrap_or_default();
-    let filter = named_filter(namespace, "mount", location.mount.as_deref().unwrap_or("secret"));
-    let events = Events::of_configuration(api, filter, to_ms, None).await?;
-    let (first, last) = (events.objects.first(), events.objects.last());
-    let earlier = first.and_then(|entry| entry.event.difference.before.as_ref());
-    let present = last.and_then(|entry| entry.event.difference.after.as_ref());
-    let subject = format!("mount {location}");
-    if events.may_hide_replacement() {
-        report.obstacles.push(obstacle(&subject, HIDDEN_REPLACEMENT));
-    } else if let Some(accessor) = text_field(earlier, "accessor")
-        && text_field(present, "accessor") != Some(accessor)
-    {
-        let reason = format!(
-            "another mount had this path at that time. If it was deleted, `conclave mount restore {accessor} --to PATH` \
-             brings it back"
-        );
-        report.obstacles.push(obstacle(&subject, reason));
-    }
-    Ok(())
-}
-
-/// For a kind that mounts store, without a selected mount: lists an obstacle for each such mount that is gone since that time.
-pub(super) async fn check_deleted_mounts(
-    api: &Api,
-    request: &UndoRequest,
-    to_ms: u64,
-    report: &mut UndoReport,
-) -> Result<(), TaskError> {
-    let Some(filter) = request
-        .configuration
-        .as_ref()
-        .filter(|filter| filter.mount.is_none())
-    else {
-        return Ok(());
-    };
-    let Some(kind @ ("role" | "user" | "mapping" | "settings")) = filter.kind.as_deref() else {
-        return Ok(());
-    };
-    let mounts = ConfigurationFilter {
-        namespace: filter.namespace.clone(),
-        kind: Some("mount".to_owned()),
-        ..ConfigurationFilter::default()
-    };
-    let events = configuration_events(api, mounts, to_ms).await?;
-    let (mut earlier, mut present) = (BTreeMap::new(), BTreeMap::new());
-    for event in &events {
-        earlier.entry(&event.object).or_insert(event);
-        present.insert(
-            &event.object,
-            text_field(event.difference.after.as_ref(), "accessor"),
-        );
-    }
-    for event in earlier.into_values() {
-        let before = event.difference.before.as_ref();
-        let mount_type = text_field(before, "type").unwrap_or_default();
-        let may_have_kind = match kind {
-            "settings" => true,
-            "mapping" => event.name.starts_with("auth/"),
-            _ => !directories_of(kind, &event.name, mount_type).is_empty(),
-        };
-        if let Some(accessor) = text_field(before, "accessor")
-            && may_have_kind
-            && !present.values().any(|other| *other == Some(accessor))
-        {
-            let reason = format!(
-                "it is gone since that time, with all that it had. `conclave mount restore {accessor} --to PATH` brings a \
-                 deleted mount back; --mount selects another one"
-            );
-            report
-                .obstacles
-                .push(obstacle(&format!("mount {}", event.name), reason));
-        }
-    }
-    Ok(())
-}
-
-fn text_field<'a>(fields: Option<&'a Map<String, Value>>, name: &str) -> Option<&'a str> {
-    fields?.get(name)?.as_str()
 }

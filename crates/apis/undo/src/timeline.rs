@@ -1,6 +1,6 @@
 //! Reads the events that an undo reverses, and what happened to their objects afterwards.
 
-use super::{memberships, namespaces, obstacle, selection};
+use super::{memberships, mounts, namespaces, obstacle, selection};
 use conclave_proto::{
     history::{
         ConfigurationEvent, ConfigurationFilter, HistoryEvent, HistoryGap, HistoryPage, HistoryQuery,
@@ -90,7 +90,7 @@ impl Timelines {
             configuration: request.configuration.clone(),
             ..HistoryQuery::default()
         };
-        let selected = Events::read(api, query, change).await?;
+        let mut selected = Events::read(api, query, change).await?;
         let starts = [
             selected.secrets.first().map(|entry| entry.time_ms),
             selected.objects.first().map(|entry| entry.time_ms),
@@ -120,7 +120,7 @@ impl Timelines {
         if let Some(to_ms) = request.to_ms {
             let obstacle_count = report.obstacles.len();
             namespaces::check_location(api, request, to_ms, report).await?;
-            selection::check_mount(api, request, to_ms, report).await?;
+            mounts::check_location(api, request, to_ms, report).await?;
             // The events may be those of another namespace or mount, which must stay as it is.
             if report.obstacles.len() > obstacle_count {
                 return Ok(Self::default());
@@ -129,7 +129,7 @@ impl Timelines {
         memberships::check(api, request, since_ms, report).await?;
         if let Some(to_ms) = request.to_ms {
             namespaces::check_children(api, &selected.objects, to_ms, report).await?;
-            selection::check_deleted_mounts(api, request, to_ms, report).await?;
+            mounts::check_all(api, request, to_ms, &mut selected.objects, report).await?;
             if starts == [None, None] && report.obstacles.is_empty() {
                 selection::require_past(to_ms)?;
                 selection::check_existence(api, request, to_ms, report).await?;

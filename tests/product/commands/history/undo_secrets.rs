@@ -307,6 +307,41 @@ async fn an_older_mount_that_took_the_path_stays_as_it_is() {
 }
 
 #[tokio::test]
+async fn roles_return_only_in_the_mounts_of_that_time() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let set_ttl = |mount: &str, ttl_s: u32| {
+        admin.succeed(&format!("api write auth/{mount}/role/web token_ttl={ttl_s}"));
+    };
+    let ttl = |mount: &str| admin.succeed(&format!("api read auth/{mount}/role/web --field token_ttl"));
+    let create = |mount: &str| admin.succeed(&format!("api write sys/auth/{mount} type=approle"));
+    for mount in ["kept", "replaced", "hidden"] {
+        create(mount);
+        set_ttl(mount, 60);
+    }
+    let all = "create read update delete list";
+    let member = admin.with_rules("member", &[("auth/kept/*", all), ("auth/replaced/*", all)]);
+    let time = start_of_last_change(&admin);
+    admin.succeed("api delete sys/auth/replaced --yes");
+    create("replaced");
+    set_ttl("replaced", 90);
+    let undo = format!("undo --to {time} --kind role --delete-new --yes");
+    for (caller, reason) in [
+        (&member, "whether it was deleted or replaced"),
+        (&admin, "another mount had this path"),
+    ] {
+        set_ttl("kept", 90);
+        caller.expect(&undo, 1, &[reason]);
+        assert_eq!((ttl("kept").trim(), ttl("replaced").trim()), ("60", "90"));
+    }
+
+    // A hidden change in another mount does not concern the selected one.
+    set_ttl("hidden", 90);
+    set_ttl("kept", 90);
+    member.expect(&format!("{undo} --mount auth/kept"), 0, &["Changed 1 object"]);
+}
+
+#[tokio::test]
 async fn an_undo_needs_the_permissions_for_all_its_steps() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);

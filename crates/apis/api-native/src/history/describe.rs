@@ -1,5 +1,6 @@
 //! Converts an event to its wire form. History names mounts and namespaces by their IDs, and this finds their current paths.
 
+use crate::{call::Call, views::retain_usable};
 use conclave_api::AppState;
 use conclave_audit::{
     PlainRecord,
@@ -16,7 +17,7 @@ use conclave_proto::{
     store::Location,
 };
 use conclave_service::{
-    mounts::Engine,
+    mounts::{Engine, LocatedMount},
     operations::{
         OperationError,
         history::{ChangedObject, DecryptedEvent},
@@ -48,6 +49,22 @@ impl Locations {
     pub(super) async fn read(app: &AppState) -> Result<Self, OperationError> {
         let mounts = app.audit_search.mounts(app.deadline()).await?;
         Ok(Self { mounts })
+    }
+
+    /// The present mounts that match, and in which the caller has a permission.
+    pub(super) async fn usable_mounts(
+        &self,
+        call: &Call,
+        is_match: impl Fn(&KnownMount) -> bool,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        let mut mounts = Vec::from_iter(
+            self.mounts
+                .iter()
+                .filter(|mount| is_match(mount))
+                .filter_map(|mount| mount.live.clone()),
+        );
+        retain_usable(call, &mut mounts).await?;
+        Ok(mounts)
     }
 
     pub(super) fn of_object(&self, object: &ObjectChange) -> ObjectLocation<'_> {
@@ -172,6 +189,12 @@ pub(super) fn author(details: &PlainRecord) -> HistoryAuthor {
         api: details.api.clone(),
         remote: details.remote.clone(),
     }
+}
+
+/// The path of a mount or namespace from the root namespace, with a final slash.
+pub(super) fn full_path(namespace: &str, name: &str) -> String {
+    let path = format!("{}/{}/", namespace.trim_matches('/'), name.trim_matches('/'));
+    path.trim_start_matches('/').to_owned()
 }
 
 /// How the `store/` routes address a mount, if they can.

@@ -1,7 +1,7 @@
 //! Checks a query, and decides which events it selects and the caller may see.
 
 use super::{
-    describe::{Locations, location_of},
+    describe::{Locations, full_path, location_of},
     replacement::PathQuery,
 };
 use crate::{audit::invalid_field, call::Call, errors::NativeError};
@@ -62,6 +62,8 @@ struct Restriction<'a> {
     visible_secrets: BTreeMap<FullName, bool>,
     /// The query's namespace, if that is the token's own. The token did not guess it, so hidden events elsewhere do not count.
     own_namespace: Option<String>,
+    /// Whether the query selects a mount in which the caller has a permission. Hidden events elsewhere then do not count either.
+    has_usable_mount: bool,
     path_query: Option<PathQuery<'a>>,
 }
 
@@ -141,10 +143,15 @@ impl<'a> EventFilter<'a> {
             }
             _ => None,
         };
-        let path_query = match &query.configuration {
-            Some(filter) if is_restricted => PathQuery::new(call, filter, locations).await?,
-            _ => None,
-        };
+        let (mut has_usable_mount, mut path_query) = (false, None);
+        if let Some(filter) = query.configuration.as_ref().filter(|_| is_restricted) {
+            if let (Some(namespace), Some(mount)) = (namespace, &filter.mount) {
+                let path = full_path(namespace, mount);
+                let mounts = locations.usable_mounts(call, |mount| mount.full_path() == path);
+                has_usable_mount = !mounts.await?.is_empty();
+            }
+            path_query = PathQuery::new(call, filter, locations).await?;
+        }
         Ok(Self {
             call,
             query,
@@ -154,6 +161,7 @@ impl<'a> EventFilter<'a> {
                 is_readable,
                 visible_secrets: BTreeMap::new(),
                 own_namespace,
+                has_usable_mount,
                 path_query,
             }),
             has_hidden_events: false,
@@ -294,6 +302,7 @@ impl<'a> EventFilter<'a> {
         let counts_if_hidden = self.query.configuration.as_ref().is_none_or(|filter| {
             filter.name.is_none()
                 && filter.object.is_none()
+                && (is_selected || !restriction.has_usable_mount)
                 && filter.kind.as_ref().is_none_or(|kind| *kind == object.kind)
         });
         let Some(namespace) = location.namespace else {

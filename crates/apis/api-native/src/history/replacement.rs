@@ -1,8 +1,9 @@
 //! Tells a restricted caller that a mount or namespace may have been replaced, without confirming a path that they guess.
 
-use super::describe::Locations;
-use crate::{call::Call, views::retain_usable};
+use super::describe::{Locations, full_path};
+use crate::call::Call;
 use conclave_audit::history_note::ObjectChange;
+use conclave_audit_search::KnownMount;
 use conclave_proto::history::ConfigurationFilter;
 use conclave_service::operations::OperationError;
 use serde_json::{Map, Value};
@@ -30,15 +31,12 @@ impl<'a> PathQuery<'a> {
             return Ok(None);
         };
         let name = name.trim_end_matches('/');
-        let path = format!("{}/{name}/", namespace.trim_matches('/'));
-        let path = path.trim_start_matches('/');
-        let is_mount = kind == "mount";
-        let matching_mounts = locations.mounts.iter().filter(|mount| match is_mount {
+        let (path, is_mount) = (full_path(namespace, name), kind == "mount");
+        let is_match = |mount: &KnownMount| match is_mount {
             true => mount.full_path() == path,
-            false => format!("{}/", mount.namespace).starts_with(path),
-        });
-        let mut mounts = Vec::from_iter(matching_mounts.filter_map(|mount| mount.live.clone()));
-        retain_usable(call, &mut mounts).await?;
+            false => format!("{}/", mount.namespace).starts_with(&path),
+        };
+        let mounts = locations.usable_mounts(call, is_match).await?;
         let present_mount = mounts.first().filter(|_| is_mount);
         Ok(Some(Self {
             kind,
