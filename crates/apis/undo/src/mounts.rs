@@ -53,7 +53,7 @@ async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Optio
         text_field(earlier, "accessor").filter(|accessor| text_field(present, "accessor") != Some(accessor));
     Ok(accessor.map(|accessor| {
         let reason = format!(
-            "another mount had this path at that time. If it was moved, select it by its new path. If it was deleted, \
+            "another mount had this path at that time. If it was moved, move it back first. If it was deleted, \
              `conclave mount restore {accessor} --to PATH` brings it back"
         );
         obstacle(&subject, reason)
