@@ -136,12 +136,11 @@ async fn namespaces_are_nested_and_keep_their_objects_apart() {
     );
 
     admin.expect("namespace remove eu --yes", 5, &["contains eu/prod"]);
-    admin.expect(
-        "namespace remove eu/prod",
-        2,
-        &["apps/", "namespace restore eu/prod"],
-    );
+    let question = admin.expect("namespace remove eu/prod", 2, &["apps/"]);
     admin.succeed("namespace remove prod --namespace eu --yes");
+    let id = admin.json("namespace deleted")["namespaces"][0]["id"].take();
+    let command = format!("`conclave namespace restore {}`", id.as_str().expect("an ID"));
+    assert!(question.contains(&command), "{question}");
     local.expect("token show", 4, &["expired or revoked"]);
     admin.expect("namespace remove eu/prod --yes", 3, &["no namespace eu/prod"]);
 }
