@@ -11,6 +11,7 @@ use conclave_proto::{
     tasks::undo::{UndoObstacle, UndoReport, UndoRequest},
 };
 use conclave_tasks::{Api, TaskError};
+use conclave_types::shell::shell_word;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +41,8 @@ pub(super) async fn check_location(
 /// `None` if the mount of that time has the path now, or if there was none.
 async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Option<UndoObstacle>, TaskError> {
     let namespace = location.namespace.as_deref().unwrap_or_default();
-    let filter = named_filter(namespace, "mount", location.mount.as_deref().unwrap_or("secret"));
+    let path = location.mount.as_deref().unwrap_or("secret");
+    let filter = named_filter(namespace, "mount", path);
     let events = Events::of_configuration(api, filter, to_ms, None).await?;
     let subject = format!("mount {location}");
     if events.may_hide_replacement() {
@@ -52,9 +54,13 @@ async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Optio
     let accessor =
         text_field(earlier, "accessor").filter(|accessor| text_field(present, "accessor") != Some(accessor));
     Ok(accessor.map(|accessor| {
+        let mut command = format!("conclave mount move {accessor} {}", shell_word(path));
+        if !namespace.is_empty() {
+            command = format!("{command} --namespace {}", shell_word(namespace));
+        }
         let reason = format!(
-            "another mount had this path at that time. If it was moved, move it back first. If it was deleted, \
-             `conclave mount restore {accessor} --to PATH` brings it back"
+            "another mount had this path at that time. If it was moved, move any other mount away from the path, and run \
+             `{command}`. If it was deleted, `conclave mount restore {accessor} --to PATH` brings it back"
         );
         obstacle(&subject, reason)
     }))

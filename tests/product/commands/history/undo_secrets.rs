@@ -307,6 +307,30 @@ async fn an_older_mount_that_took_the_path_stays_as_it_is() {
 }
 
 #[tokio::test]
+async fn the_printed_command_moves_a_swapped_mount_back() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("namespace create eu");
+    admin.succeed("mount create a --namespace eu");
+    admin.succeed("mount create b --namespace eu");
+    put(&admin, "eu/a//db", "one");
+    put(&admin, "eu/b//db", "other");
+    let time = start_of_last_change(&admin);
+    put(&admin, "eu/a//db", "two");
+    for paths in ["a spare", "b a", "spare b"] {
+        admin.succeed(&format!("mount move {paths} --namespace eu --yes"));
+    }
+    let undo = format!("undo --to {time} --mount a --namespace eu --yes");
+    let output = admin.expect(&undo, 1, &["move any other mount away"]);
+    let (_, rest) = output.split_once("run `conclave ").expect("a command");
+    let (command, _) = rest.split_once('`').expect("the command's end");
+    admin.succeed("mount move a spare --namespace eu --yes");
+    admin.succeed(&format!("{command} --yes"));
+    admin.succeed(&undo);
+    assert_eq!(admin.succeed("get eu/a//db"), "one");
+}
+
+#[tokio::test]
 async fn roles_return_only_in_the_mounts_of_that_time() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
