@@ -23,6 +23,15 @@ const REWORDED_OUTPUT: &[(&str, &str)] = &[
     ("\nsecret/prod/", "\nprod/"),
     ("AppRole  read secret/", "AppRole  read "),
     ("\n  secret/web/prod/: readable", "\n  web/prod/: readable"),
+    // Advice on standard error.
+    (
+        "\nexport AWS_ACCESS_KEY_ID=AKIA…;",
+        "\nThe IAM user is deleted early if your token expires or is revoked.\nexport AWS_ACCESS_KEY_ID=AKIA…;",
+    ),
+    (
+        "shop-app of … is rotated.",
+        "shop-app of … is rotated.\nWith two users, the previous password stays valid until the next rotation. …",
+    ),
 ];
 
 /// A shell command and the output that the page shows for it. Setup commands have no expected output.
