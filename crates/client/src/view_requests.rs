@@ -1,6 +1,7 @@
 //! The read-only views: the caller, mounts, namespaces, policies and grants.
 
 use super::{Client, ClientError, store_client::explain_unknown_route};
+use conclave_proto::mount_query::MountQuery;
 use conclave_proto::views::{
     CallerDescription, DEFAULT_ACCESSOR, GetPolicy, GrantList, MountDescription, MountList,
     NamespaceDescription, NamespaceList, NamespaceRequest, PolicyDescription, PolicyList,
@@ -26,7 +27,7 @@ impl Client {
 
     /// A cheap request that fails on a node older than 0.3.
     pub(super) async fn look_up_default_mount(&self) -> Result<MountList, ClientError> {
-        let route = format!("mounts/list?accessor={DEFAULT_ACCESSOR}");
+        let route = MountQuery::default().with_accessor(DEFAULT_ACCESSOR).route();
         self.read_new_route(&route, &in_namespace(None)).await
     }
 

@@ -28,6 +28,7 @@ pub mod import_blocks;
 pub mod kinds;
 pub mod messages;
 pub mod monitor;
+pub mod mount_query;
 pub mod overview;
 mod permission;
 pub mod policy_check;

@@ -2,13 +2,15 @@
 
 use crate::mount_table::MountPath;
 use conclave_cli_connection::{
-    location::MountQuery,
+    location::list_mounts,
     vault::{Lookup, NamespaceArgs, VaultSession},
 };
 use conclave_cli_io::{CliError, output::Format};
 use conclave_client::ClientError;
-use conclave_proto::views::DEFAULT_ACCESSOR;
-use conclave_proto::views::MountDescription;
+use conclave_proto::{
+    mount_query::MountQuery,
+    views::{DEFAULT_ACCESSOR, MountDescription},
+};
 use conclave_types::accessor::vault_mount_prefix;
 
 /// Replaces such a name with the mount's path, and `scope` with its namespace. Both stay unless the caller can see that
@@ -37,7 +39,7 @@ pub(crate) async fn resolve(
         let query = MountQuery::default()
             .with_path(&format!("{text}/"))
             .with_accessor(text);
-        let mut mounts = match query.send(session.client()).await {
+        let mut mounts = match list_mounts(session.client(), &query).await {
             Err(error @ ClientError::Unavailable(_)) => return Err(error.into()),
             // The command's own request reports a missing permission or namespace.
             mounts => mounts.unwrap_or_default(),

@@ -5,13 +5,13 @@ mod mount_query;
 mod resolver;
 
 pub use conclave_types::shell::shell_word;
-pub use mount_query::{MountQuery, auth_mounts};
+pub use mount_query::{auth_mounts, engine_mounts, list_mounts};
 pub use resolver::{NameKind, Resolver};
 
 use super::{CliError, connection::Connection, output::Format};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_client::{Client, ClientError, StoreClient, store::Location, views::MountDescription};
-use conclave_proto::printed_name;
+use conclave_proto::{mount_query::MountQuery, printed_name};
 use conclave_vault_client::Phrase;
 use futures::{FutureExt, future::LocalBoxFuture};
 use std::{
@@ -263,7 +263,9 @@ pub async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescrip
 
 /// The KV mount that `location` selects. `None` if the caller cannot see it, or if the request fails.
 pub async fn selected_kv_mount(client: &Client, location: &Location) -> Option<MountDescription> {
-    let mounts = MountQuery::for_location(location).send(client).await.ok()?;
+    let mounts = list_mounts(client, &MountQuery::for_location(location))
+        .await
+        .ok()?;
     mounts
         .into_iter()
         .find(|mount| mount.kv_version.is_some() && selects(location, mount))

@@ -2,7 +2,7 @@
 
 use crate::{Api, TaskError, api::typed};
 use conclave_proto::{
-    kinds::EngineKind,
+    mount_query::MountQuery,
     views::{CallerDescription, MountDescription, MountList, NamespaceList},
 };
 use conclave_vault_client::{
@@ -163,22 +163,22 @@ impl Inquiry {
             method: mount.kind,
             accessor: mount.accessor,
         };
-        let mounts = self.list_mounts(namespace, "auth_only=true").await?;
+        let mounts = self
+            .list_mounts(namespace, MountQuery::AUTH_METHODS_ROUTE)
+            .await?;
         Ok(mounts.into_iter().map(to_mount).collect())
     }
 
     /// Like [`Self::auth_mounts_below`], with the secrets engines that may issue certificates or credentials.
     pub(super) async fn mounts_below(&self, namespace: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let filters: Vec<String> = EngineKind::all()
-            .filter(|kind| !kind.traits().issues_certificates && !kind.traits().has_external_effects)
-            .map(|kind| format!("without_type={}", kind.name()))
-            .collect();
-        self.list_mounts(namespace, &filters.join("&")).await
+        let route = MountQuery::route_for_kinds(|kind| {
+            kind.traits().issues_certificates || kind.traits().has_external_effects
+        });
+        self.list_mounts(namespace, &route).await
     }
 
-    async fn list_mounts(&self, namespace: &str, query: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let (route, request) = (format!("mounts/list?{query}"), namespace_body(namespace));
-        let list: MountList = self.api.native_post(&route, &request).await?;
+    async fn list_mounts(&self, namespace: &str, route: &str) -> Result<Vec<MountDescription>, TaskError> {
+        let list: MountList = self.api.native_post(route, &namespace_body(namespace)).await?;
         Ok(list.mounts)
     }
 

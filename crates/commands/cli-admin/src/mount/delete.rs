@@ -7,12 +7,12 @@ use crate::{
 };
 use clap::Args;
 use conclave_cli_connection::{
-    location::MountQuery,
+    location::list_mounts,
     vault::{Lookup, VaultRequest, VaultSession},
 };
 use conclave_cli_io::{CliError, if_exists::IfExists, input::Confirmation, output::Format};
 use conclave_client::store::{ListSecrets, Location};
-use conclave_proto::kinds::EngineKind;
+use conclave_proto::{kinds::EngineKind, mount_query::MountQuery};
 use conclave_types::shell::shell_word;
 use serde_json::json;
 
@@ -129,7 +129,7 @@ async fn is_default_mount(session: &VaultSession, path: &MountPath) -> bool {
     }
     let path = path.to_string();
     let query = MountQuery::default().with_path(&path);
-    let mounts = query.send(session.client()).await.unwrap_or_default();
+    let mounts = list_mounts(session.client(), &query).await.unwrap_or_default();
     let mount = mounts
         .iter()
         .find(|mount| mount.namespace.is_empty() && mount.path == path);

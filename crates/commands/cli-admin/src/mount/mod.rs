@@ -12,7 +12,7 @@ use crate::{
 use clap::{ArgGroup, Args, Subcommand, builder::PossibleValuesParser, value_parser};
 use conclave_cli_connection::{
     connection::Connection,
-    location::MountQuery,
+    location::list_mounts,
     vault::{NamespaceArgs, VaultRequest, VaultSession},
 };
 use conclave_cli_history::ObjectHistory;
@@ -24,6 +24,7 @@ use conclave_cli_io::{
 };
 use conclave_proto::{
     kinds::EngineKind,
+    mount_query::MountQuery,
     messages::RemovedMount,
     restore::RestoreMountTo,
     views::{MountDescription, SPLIT_NOTICE},
@@ -271,7 +272,10 @@ fn warn_if_split(mounts: &[MountDescription], format: Format) {
 async fn check_split(session: &VaultSession, path: &MountPath, format: Format) {
     if session.namespace().is_none() && path.to_string() == "secret/" {
         let query = MountQuery::default().with_path("secret/");
-        warn_if_split(&query.send(session.client()).await.unwrap_or_default(), format);
+        warn_if_split(
+            &list_mounts(session.client(), &query).await.unwrap_or_default(),
+            format,
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Every lookup is an ordinary request of the caller, so it reveals only what they may see. None reads a value.
 
-use super::{MountQuery, command_line, full_path};
+use super::{command_line, full_path, list_mounts};
 use crate::{CliError, connection::is_invalid_token, output::Format};
 use conclave_client::{
     Client, ClientError,
@@ -11,6 +11,7 @@ use conclave_client::{
     views::MountDescription,
 };
 use conclave_proto::{
+    mount_query::MountQuery,
     printed_name,
     views::{DEFAULT_ACCESSOR, SPLIT_NOTICE},
 };
@@ -369,7 +370,7 @@ impl Resolver {
             let selection = match slot.get() {
                 Some(selection) => selection,
                 None => {
-                    let mounts = kv_mounts_in(query.send(&self.client).await)?;
+                    let mounts = kv_mounts_in(list_mounts(&self.client, &query).await)?;
                     slot.get_or_init(|| MountSelection {
                         query: query.clone(),
                         mounts,

@@ -1,9 +1,9 @@
 //! Checks that Vault's clients find the default mount at `secret/`, and no other. It reports nothing if so.
 
 use super::report::{Check, Finding, Report};
-use crate::location::MountQuery;
+use crate::location::list_mounts;
 use conclave_client::{Client, views::MountDescription};
-use conclave_proto::views::DEFAULT_ACCESSOR;
+use conclave_proto::{mount_query::MountQuery, views::DEFAULT_ACCESSOR};
 
 const MANUAL: &str = "See the page \"The default mount\" in the manual.";
 
@@ -13,7 +13,7 @@ pub(super) async fn check(client: &Client, is_operator: bool, report: &mut Repor
         .with_path("secret/")
         .with_accessor(DEFAULT_ACCESSOR);
     // The other checks report why this can fail.
-    let mounts = query.send(client).await.unwrap_or_default();
+    let mounts = list_mounts(client, &query).await.unwrap_or_default();
     let Some(other) = mounts.iter().find(|mount| mount.displaces_default()) else {
         return;
     };

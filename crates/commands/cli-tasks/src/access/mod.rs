@@ -9,22 +9,18 @@ pub(crate) use repair::Repair;
 use crate::removal::OnAbsent;
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use conclave_cli_connection::{
-    location::{self, MountQuery, selects, shell_word},
+    location::{self, selects, shell_word},
     vault::VaultSession,
 };
 use conclave_cli_io::CliError;
-use conclave_client::{
-    KeyedClient,
-    store::Location,
-    views::{MountDescription, MountList},
-};
+use conclave_client::{store::Location, views::MountDescription};
 use conclave_proto::{
     kinds::EngineKind,
+    mount_query::MountQuery,
     printed_name,
     tasks::{Access, AccessLevel, Grant},
     views::DEFAULT_ACCESSOR,
 };
-use serde_json::json;
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
@@ -410,16 +406,14 @@ async fn default_and_credential_mounts(
     let query = MountQuery::default()
         .with_path(&location.to_string())
         .with_accessor(DEFAULT_ACCESSOR);
-    let mut mounts = query.send(session.client()).await.ok()?;
-    let filters: Vec<String> = EngineKind::all()
-        .filter(|kind| kind.traits().credential_routes.is_empty())
-        .map(|kind| format!("without_type={}", kind.name()))
-        .collect();
-    let path = format!("/conclave/v1/mounts/list?{}", filters.join("&"));
-    let body = json!({ "namespace": location.namespace });
-    let client = KeyedClient::of_cluster(session.client());
-    let response = Box::pin(client.post(&path, &body)).await.ok()?;
-    mounts.extend(response.read::<MountList>().ok()?.mounts);
+    let (client, namespace) = (session.client(), location.namespace.as_deref());
+    let mut mounts = location::list_mounts(client, &query).await.ok()?;
+    let has_credentials = |kind: EngineKind| !kind.traits().credential_routes.is_empty();
+    mounts.extend(
+        location::engine_mounts(client, namespace, has_credentials)
+            .await
+            .ok()?,
+    );
     Some(mounts)
 }
 

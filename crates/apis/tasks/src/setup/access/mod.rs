@@ -17,18 +17,15 @@ use super::{SetupName, input, rules::Rules};
 use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
     kinds::{EngineKind, UseRoute},
+    mount_query::MountQuery,
     tasks::{AUDIT_PATH, Access, AccessLevel, Grant},
     views::{DEFAULT_ACCESSOR, MountList},
 };
 use conclave_vault_client::objects::MountTable;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const SECRET_MOUNT: &str = "secret/";
-/// `mounts/list` takes 16 names, and one is the default mount's accessor.
-const QUERY_PATHS_MAX: usize = 15;
-const QUERY_BYTES_MAX: usize = 2_000;
 
 /// The secrets engines that the caller can see in a namespace and below it: at least the default mount, and those that the
 /// arguments of [`Self::find`] name. Paths are relative to that namespace.
@@ -302,15 +299,12 @@ fn mounts_route(access: &[Access], grants: &[Grant]) -> String {
         mount => mount,
     }));
     paths.remove("");
-    let mut route = format!("mounts/list?accessor={DEFAULT_ACCESSOR}");
-    for path in &paths {
-        route.push_str("&path=");
-        route.extend(utf8_percent_encode(path, NON_ALPHANUMERIC));
+    let mut query = MountQuery::default().with_accessor(DEFAULT_ACCESSOR);
+    for path in paths {
+        // The last segment can be a part of the mount's path.
+        query = query.with_path(&format!("{path}/"));
     }
-    if paths.len() > QUERY_PATHS_MAX || route.len() > QUERY_BYTES_MAX {
-        return "mounts/list".to_owned();
-    }
-    route
+    query.route()
 }
 
 /// The policies of a setup's group or role.
@@ -362,9 +356,9 @@ mod tests {
         };
         assert_eq!(
             mounts_route(&[entry("kv/"), entry("")], &[]),
-            "mounts/list?accessor=kv_secret&path=a%26b%2F&path=kv%2F&path=secret%2F"
+            "mounts/list?path=a%26b%2F&path=kv%2F&path=secret%2F&accessor=kv_secret"
         );
-        let many = Vec::from_iter((0..QUERY_PATHS_MAX).map(|number| entry(&format!("kv{number}/"))));
+        let many = Vec::from_iter((0..15).map(|number| entry(&format!("kv{number}/"))));
         assert_eq!(mounts_route(&many, &[]), "mounts/list");
     }
 }
