@@ -24,8 +24,8 @@ use conclave_cli_io::{
 };
 use conclave_proto::{
     kinds::EngineKind,
-    mount_query::MountQuery,
     messages::RemovedMount,
+    mount_query::MountQuery,
     restore::RestoreMountTo,
     views::{MountDescription, SPLIT_NOTICE},
 };
