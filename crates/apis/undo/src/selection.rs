@@ -4,6 +4,7 @@ use crate::{obstacle, timeline::configuration_events};
 use conclave_proto::{
     history::{ConfigurationFilter, SecretFilter},
     messages::ErrorCode,
+    mount_query::split_namespace,
     printed_name,
     store::{Location, SecretPage},
     tasks::undo::{UndoReport, UndoRequest},
@@ -31,11 +32,7 @@ pub(super) async fn resolve_location(api: &Api, request: &mut UndoRequest) -> Re
         return Ok(());
     }
     let list: MountList = api.native_post("mounts/list", &json!({})).await?;
-    let mounts = list.mounts.iter();
-    let mut locations = mounts.map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)));
-    if let Some(mount_location) = locations.find(|other| other.to_string() == path) {
-        *location = mount_location;
-    }
+    *location = split_namespace(typed_location, &list.mounts);
     Ok(())
 }
 

@@ -1,7 +1,11 @@
-//! The routes that list a few mounts. The filters are in the query string, which a node of release 0.4 ignores. So a response
+//! Finds mounts with `mounts/list`. The filters are in the query string, which a node of release 0.4 ignores. So a response
 //! can have more mounts than were selected, and callers must search it.
 
-use crate::{kinds::EngineKind, store::Location, views::DEFAULT_ACCESSOR};
+use crate::{
+    kinds::EngineKind,
+    store::Location,
+    views::{DEFAULT_ACCESSOR, MountDescription},
+};
 use std::collections::BTreeSet;
 
 const ROUTE: &str = "mounts/list";
@@ -71,6 +75,16 @@ impl MountQuery {
         let has_path = |prefix: &String| self.paths.iter().any(|path| path.starts_with(prefix.as_str()));
         other.paths.iter().all(has_path) && other.accessors.is_subset(&self.accessors)
     }
+}
+
+/// Gives the selected mount its own namespace and path, because a caller's `mount` can start with namespaces.
+pub fn split_namespace(location: Location, mounts: &[MountDescription]) -> Location {
+    let path = location.to_string();
+    mounts
+        .iter()
+        .map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)))
+        .find(|other| other.to_string() == path)
+        .unwrap_or(location)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use conclave_cli_io::CliError;
 use conclave_client::ClientError;
 use conclave_proto::{
     history::{ConfigurationFilter, SecretFilter},
+    mount_query::split_namespace,
     store::Location,
 };
 use futures::FutureExt;
@@ -109,10 +110,5 @@ async fn resolve_mount(connection: &Connection, location: Location) -> Result<Lo
         // The command's own request reports a missing permission or namespace.
         mounts => mounts.unwrap_or_default(),
     };
-    let path = location.to_string();
-    let mount_location = mounts
-        .iter()
-        .map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)))
-        .find(|other| other.to_string() == path);
-    Ok(mount_location.unwrap_or(location))
+    Ok(split_namespace(location, &mounts))
 }
