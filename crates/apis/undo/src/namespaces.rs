@@ -13,11 +13,11 @@ use conclave_proto::{
     tasks::undo::{UndoReport, UndoRequest},
 };
 use conclave_tasks::{Api, TaskError, permissions::unless_denied};
+use conclave_types::RECOVERY_PERIOD;
 use jiff::Timestamp;
 use std::collections::BTreeSet;
 
-/// How long a deleted namespace can be restored, at least: `RECOVERY_PERIOD` of the service layer.
-const RECOVERY_PERIOD_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
+const RECOVERY_PERIOD_MS: u64 = RECOVERY_PERIOD.as_secs() * 1_000;
 /// A list of deleted namespaces with this length may be truncated.
 const LISTED_MAX: usize = 10_000;
 

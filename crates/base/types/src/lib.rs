@@ -22,6 +22,11 @@ pub mod seal_key;
 pub mod shell;
 pub mod time;
 
+use std::time::Duration;
+
+/// How long a deleted mount or namespace can be restored.
+pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
 /// For serde's `skip_serializing_if`.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()

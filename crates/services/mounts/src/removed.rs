@@ -18,8 +18,7 @@ use std::{cmp::Reverse, collections::HashSet, mem, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// How long a disabled mount can be restored.
-pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub use conclave_types::RECOVERY_PERIOD;
 
 /// The directory of these records in the root namespace.
 pub(super) const REMOVED_PREFIX: &str = "removed";
