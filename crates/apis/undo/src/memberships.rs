@@ -5,7 +5,7 @@
 
 use crate::{
     configuration::ENTITIES,
-    obstacle,
+    namespace_option, obstacle,
     timeline::{Entry, Events, configuration_events},
 };
 use conclave_proto::{
@@ -104,9 +104,7 @@ pub(super) async fn check(
         if change.is_none() && first.is_some_and(|entry| entry.event.difference.before.is_none()) {
             command.push_str(" --delete-new");
         }
-        if !namespace.is_empty() {
-            command = format!("{command} --namespace {}", shell_word(namespace));
-        }
+        command.push_str(&namespace_option(namespace));
         let members = match members.len() - 1 {
             0 => members[0].to_owned(),
             count => format!("{} and {count} more", members[0]),

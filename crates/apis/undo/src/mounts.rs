@@ -1,7 +1,7 @@
 //! Checks that the mounts in a return to a time are those of that time.
 
 use crate::{
-    obstacle,
+    namespace_option, obstacle,
     selection::{HIDDEN_REPLACEMENT, directories_of, named_filter},
     timeline::{Entry, Events},
 };
@@ -55,9 +55,7 @@ async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Optio
         text_field(earlier, "accessor").filter(|accessor| text_field(present, "accessor") != Some(accessor));
     Ok(accessor.map(|accessor| {
         let mut command = format!("conclave mount move {accessor} {}", shell_word(path));
-        if !namespace.is_empty() {
-            command = format!("{command} --namespace {}", shell_word(namespace));
-        }
+        command.push_str(&namespace_option(namespace));
         let reason = format!(
             "another mount had this path at that time. If it was moved, move any other mount away from the path, and run \
              `{command}`. If it was deleted, `conclave mount restore {accessor} --to PATH` brings it back"

@@ -338,11 +338,7 @@ async fn examine(
     };
     if let Some((from, to)) = limits::mount_move(timelines, timeline) {
         // A move has an event for each path, and is listed once.
-        let option = if namespace.is_empty() {
-            String::new()
-        } else {
-            format!(" --namespace {namespace}")
-        };
+        let option = crate::namespace_option(namespace);
         return Ok(match current {
             None => Finding::impossible(&format!(
                 "`conclave mount move {to} {from}{option}` moves it back"
