@@ -157,6 +157,11 @@ fn namespace_option(namespace: &str) -> String {
     }
 }
 
+/// Advice to run these commands in order.
+fn run_in_order(commands: &[String]) -> String {
+    format!("run `{}`", commands.join("`, then `"))
+}
+
 /// Says that objects stay, because the request has no `delete_new`.
 fn warn_of_new(report: &mut UndoReport, subjects: &[String]) {
     let Some(first) = subjects.first() else { return };

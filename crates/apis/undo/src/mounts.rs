@@ -1,18 +1,20 @@
 //! Checks that the mounts in a return to a time are those of that time.
 
 use crate::{
-    namespace_option, obstacle,
+    namespace_option, obstacle, run_in_order,
     selection::{HIDDEN_REPLACEMENT, directories_of, named_filter},
     timeline::{Entry, Events},
 };
 use conclave_proto::{
     history::{ConfigurationEvent, ConfigurationFilter, SecretFilter},
+    mount_query::MountQuery,
     store::Location,
     tasks::undo::{UndoObstacle, UndoReport, UndoRequest},
+    views::MountList,
 };
-use conclave_tasks::{Api, TaskError};
+use conclave_tasks::{Api, TaskError, permissions::unless_denied};
 use conclave_types::shell::shell_word;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Lists an obstacle if another mount was at the selected path at that time. A filter selects only the present one.
@@ -51,17 +53,58 @@ async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Optio
     let (first, last) = (events.objects.first(), events.objects.last());
     let earlier = first.and_then(|entry| entry.event.difference.before.as_ref());
     let present = last.and_then(|entry| entry.event.difference.after.as_ref());
-    let accessor =
-        text_field(earlier, "accessor").filter(|accessor| text_field(present, "accessor") != Some(accessor));
-    Ok(accessor.map(|accessor| {
-        let mut command = format!("conclave mount move {accessor} {}", shell_word(path));
-        command.push_str(&namespace_option(namespace));
-        let reason = format!(
-            "another mount had this path at that time. If it was moved, move any other mount away from the path, and run \
-             `{command}`. If it was deleted, `conclave mount restore {accessor} --to PATH` brings it back"
-        );
-        obstacle(&subject, reason)
-    }))
+    let present = text_field(present, "accessor");
+    let Some(accessor) = text_field(earlier, "accessor").filter(|accessor| present != Some(*accessor)) else {
+        return Ok(None);
+    };
+
+    let route = MountQuery::default().with_accessor(accessor).route();
+    let body = json!({ "namespace": location.namespace });
+    let list: Option<MountList> = unless_denied(api.native_post(&route, &body).await)?;
+    let mut mounts = list.iter().flat_map(|list| &list.mounts);
+    let is_mounted = mounts.any(|mount| mount.accessor == accessor && mount.namespace == namespace);
+    let move_back = after_freeing(location, present, move_command(location, accessor, path));
+    let restore = restore_advice(location, present, accessor);
+    let advice = if is_mounted {
+        format!("It was moved. To move it back, {move_back}")
+    } else if events.is_restricted {
+        // The list may lack a mount that exists.
+        format!("If it was moved, {move_back}. {restore}")
+    } else {
+        format!("It was deleted. {restore}")
+    };
+    let reason = format!("another mount had this path at that time. {advice}");
+    Ok(Some(obstacle(&subject, reason)))
+}
+
+/// How to restore a deleted mount at `location`, where the mount with the accessor `present` is now.
+fn restore_advice(location: &Location, present: Option<&str>, accessor: &str) -> String {
+    // Unlike `mount move`, it has no --namespace, and takes a path from the root namespace.
+    let command = format!(
+        "conclave mount restore {accessor} --to {}",
+        shell_word(&location.to_string())
+    );
+    format!(
+        "If `conclave mount deleted` lists {accessor}, {}",
+        after_freeing(location, present, command)
+    )
+}
+
+/// Advice to move the mount with the accessor `present` away from `location`, and then to run `command`.
+fn after_freeing(location: &Location, present: Option<&str>, command: String) -> String {
+    let path = location.mount.as_deref().unwrap_or("secret");
+    let move_away = present.map(|accessor| {
+        // The accessor's digits make the new path unique.
+        let digits = accessor.rsplit_once('_').map_or(accessor, |(_, digits)| digits);
+        move_command(location, accessor, &format!("{path}-{digits}"))
+    });
+    run_in_order(&Vec::from_iter(move_away.into_iter().chain([command])))
+}
+
+/// The command that moves a mount to `path` in the namespace of `location`.
+fn move_command(location: &Location, accessor: &str, path: &str) -> String {
+    let option = namespace_option(location.namespace.as_deref().unwrap_or_default());
+    format!("conclave mount move {accessor} {}{option}", shell_word(path))
 }
 
 /// For configuration without a selected mount: lists the mounts that are gone or replaced since that time, and removes the
@@ -143,9 +186,15 @@ fn list_deleted(events: &Events, kind: &str, report: &mut UndoReport) {
             && may_have_kind
             && !present.values().any(|other| *other == Some(accessor))
         {
+            let advice = match event.namespace.as_deref() {
+                Some(namespace) => {
+                    let location = Location::new(Some(namespace), Some(&event.name));
+                    restore_advice(&location, present[&event.object], accessor)
+                }
+                None => "Restore its namespace first".to_owned(),
+            };
             let reason = format!(
-                "it is gone since that time, with all that it had. `conclave mount restore {accessor} --to PATH` brings a \
-                 deleted mount back; --mount selects another one"
+                "it is gone since that time, with all that it had. {advice}. --mount selects another one"
             );
             report
                 .obstacles

@@ -2,7 +2,7 @@
 //! namespace at a path.
 
 use crate::{
-    obstacle,
+    obstacle, run_in_order,
     selection::{HIDDEN_REPLACEMENT, named_filter},
     timeline::{Entry, Events},
 };
@@ -11,18 +11,20 @@ use conclave_proto::{
     restore::RemovedNamespaces,
     store::Location,
     tasks::undo::{UndoReport, UndoRequest},
+    views::NamespaceList,
 };
 use conclave_tasks::{Api, TaskError, permissions::unless_denied};
-use conclave_types::RECOVERY_PERIOD;
+use conclave_types::{RECOVERY_PERIOD, shell::shell_word};
 use jiff::Timestamp;
+use serde_json::json;
 use std::collections::BTreeSet;
 
 const RECOVERY_PERIOD_MS: u64 = RECOVERY_PERIOD.as_secs() * 1_000;
 /// A list of deleted namespaces with this length may be truncated.
 const LISTED_MAX: usize = 10_000;
+/// The most descendants of a new namespace whose deletion is printed.
+const DESCENDANTS_MAX: usize = 20;
 
-const REPLACED: &str = "it was deleted since that time, and a new one at its path has none of its data. `conclave namespace \
-                        deleted` shows the ID for `conclave namespace restore`, which needs the path to be free";
 const UNPROVEN: &str = "it was deleted since that time, and the restored one may be another that had this path. Check its \
                         contents, and whether `conclave namespace deleted` still lists the path. `conclave undo CHANGE` \
                         undoes single changes in it";
@@ -86,19 +88,16 @@ pub(super) async fn check_children(
 }
 
 /// `None` if the namespace of that time has the path now, or if there was none.
-async fn why_not_back(
-    api: &Api,
-    parent: &str,
-    name: &str,
-    to_ms: u64,
-) -> Result<Option<&'static str>, TaskError> {
+async fn why_not_back(api: &Api, parent: &str, name: &str, to_ms: u64) -> Result<Option<String>, TaskError> {
     // A namespace that was deleted before that time can have been restored after it.
     let since_ms = to_ms.saturating_sub(RECOVERY_PERIOD_MS);
     let filter = named_filter(parent, "namespace", name);
     let mut events = Events::of_configuration(api, filter.clone(), since_ms, None).await?;
     if events.may_hide_replacement() {
         let later_events = Events::of_configuration(api, filter, to_ms, None).await?;
-        return Ok(later_events.may_hide_replacement().then_some(HIDDEN_REPLACEMENT));
+        return Ok(later_events
+            .may_hide_replacement()
+            .then(|| HIDDEN_REPLACEMENT.to_owned()));
     }
     // The filter ignores case, unlike paths.
     events.objects.retain(|entry| entry.event.name == name);
@@ -112,23 +111,19 @@ async fn why_not_back(
     let last = later
         .iter()
         .rfind(|entry| is_arrival(entry) || is_deletion(entry));
-    if !last.is_some_and(is_restore) {
-        return Ok(Some(REPLACED));
-    }
+    let is_restored = last.is_some_and(is_restore);
     let may_have_namesake = events.gaps.iter().any(|gap| gap.until_ms > since_ms)
         || earlier.iter().any(is_deletion)
         || later.iter().any(is_creation);
-    if !may_have_namesake {
+    if is_restored && !may_have_namesake {
         return Ok(None);
     }
 
     // Until it can be destroyed, the namespace of that time is either present or listed as deleted.
     let list: Option<RemovedNamespaces> = unless_denied(api.native_get("namespaces/removed").await)?;
-    let Some(RemovedNamespaces { namespaces }) = list else {
-        return Ok(Some(UNPROVEN));
-    };
-    let is_restorable = u64::try_from(Timestamp::now().as_millisecond())
-        .is_ok_and(|now_ms| now_ms < first_deletion.time_ms + RECOVERY_PERIOD_MS);
+    let is_list_complete = list
+        .as_ref()
+        .is_some_and(|list| list.namespaces.len() < LISTED_MAX);
     // `removed_ms` is slightly before the event of its deletion.
     let is_namesake = |removed_ms: u64| {
         let arrival = later
@@ -141,12 +136,46 @@ async fn why_not_back(
                 .any(|entry| is_deletion(entry) && entry.time_ms >= removed_ms)
     };
     let path = child_path(parent, name);
-    let is_back = is_restorable
-        && namespaces.len() < LISTED_MAX
-        && namespaces
-            .iter()
-            .all(|namespace| namespace.path != path || is_namesake(namespace.removed_ms));
-    Ok((!is_back).then_some(UNPROVEN))
+    // The oldest, because a namesake below a new parent has no events here.
+    let original = list
+        .iter()
+        .flat_map(|list| &list.namespaces)
+        .rfind(|namespace| namespace.path == path && !is_namesake(namespace.removed_ms));
+    if is_restored {
+        let is_restorable = u64::try_from(Timestamp::now().as_millisecond())
+            .is_ok_and(|now_ms| now_ms < first_deletion.time_ms + RECOVERY_PERIOD_MS);
+        let is_back = is_restorable && is_list_complete && original.is_none();
+        return Ok((!is_back).then(|| UNPROVEN.to_owned()));
+    }
+
+    let (mut reason, mut commands) = ("it was deleted since that time".to_owned(), Vec::new());
+    if last.is_some_and(is_arrival) {
+        reason.push_str(", and a new one at its path has none of its data");
+        commands = delete_commands(api, &path).await?;
+    }
+    let id = original.map_or("ID", |namespace| namespace.id.as_str());
+    commands.push(format!("conclave namespace restore {id}"));
+    let steps = run_in_order(&commands);
+    Ok(Some(match original {
+        Some(_) => format!("{reason}. To restore it, {steps}"),
+        None if is_list_complete => format!(
+            "{reason}. It can no longer be restored; `conclave backup recover` copies its secrets from a backup"
+        ),
+        None => format!("{reason}. If `conclave namespace deleted` shows its ID, {steps}"),
+    }))
+}
+
+/// The commands that free the path of a namespace, which cannot move. Children precede their parents.
+async fn delete_commands(api: &Api, path: &str) -> Result<Vec<String>, TaskError> {
+    let body = json!({ "namespace": path });
+    let list: Option<NamespaceList> = unless_denied(api.native_post("namespaces/list", &body).await)?;
+    let namespaces = list.unwrap_or_default().namespaces;
+    let descendants = BTreeSet::from_iter(namespaces.iter().map(|namespace| namespace.path.as_str()));
+    let paths = descendants.into_iter().rev().take(DESCENDANTS_MAX).chain([path]);
+    // Without the option, the path would be relative to the namespace of the caller's context.
+    Ok(paths
+        .map(|path| format!("conclave namespace delete {} --namespace root", shell_word(path)))
+        .collect())
 }
 
 fn child_path(parent: &str, name: &str) -> String {

@@ -71,7 +71,7 @@ pub(super) struct Events {
     secrets: Vec<Entry<SecretEvent>>,
     pub(super) objects: Vec<Entry<ConfigurationEvent>>,
     pub(super) gaps: Vec<HistoryGap>,
-    is_restricted: bool,
+    pub(super) is_restricted: bool,
     pub(super) has_hidden_events: bool,
     hidden_parents: BTreeMap<String, BTreeSet<String>>,
 }

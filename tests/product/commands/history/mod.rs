@@ -37,6 +37,24 @@ fn start_of_last_change(cli: &Cli<'_>) -> String {
     conclave_types::time::format_time_ms(time_ms.expect("an event"))
 }
 
+/// Runs the commands that a failing undo advises for its first obstacle, and returns how many they are.
+fn follow_advice(cli: &Cli<'_>, undo: &str) -> usize {
+    let output = cli.expect(undo, 1, &[", run `conclave "]);
+    let advice = output.lines().find_map(|line| line.split_once(", run "));
+    let (_, steps) = advice.expect("advice");
+    let commands = Vec::from_iter(steps.split('`').filter_map(|text| text.strip_prefix("conclave ")));
+    for command in &commands {
+        // A restore asks for no confirmation.
+        let option = if command.contains(" restore ") {
+            ""
+        } else {
+            " --yes"
+        };
+        cli.succeed(&format!("{command}{option}"));
+    }
+    commands.len()
+}
+
 fn put(cli: &Cli<'_>, name: &str, value: &str) {
     cli.succeed_with(&format!("put {name} --activate"), value);
 }

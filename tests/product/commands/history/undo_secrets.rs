@@ -1,6 +1,6 @@
 //! What an undo restores of secrets, and what it refuses.
 
-use super::{Cli, last_change, last_id, put, start, start_of_last_change};
+use super::{Cli, follow_advice, last_change, last_id, put, start, start_of_last_change};
 use conclave_client::KeyedClient;
 use conclave_testkit::{TestCluster, scaleway::Scaleway, vault::Vault};
 use serde_json::{Value, json};
@@ -321,13 +321,66 @@ async fn the_printed_command_moves_a_swapped_mount_back() {
         admin.succeed(&format!("mount move {paths} --namespace eu --yes"));
     }
     let undo = format!("undo --to {time} --mount a --namespace eu --yes");
-    let output = admin.expect(&undo, 1, &["move any other mount away"]);
-    let (_, rest) = output.split_once("run `conclave ").expect("a command");
-    let (command, _) = rest.split_once('`').expect("the command's end");
-    admin.succeed("mount move a spare --namespace eu --yes");
-    admin.succeed(&format!("{command} --yes"));
+    assert_eq!(follow_advice(&admin, &undo), 2);
     admin.succeed(&undo);
     assert_eq!(admin.succeed("get eu/a//db"), "one");
+}
+
+#[tokio::test]
+async fn the_printed_commands_restore_a_replaced_mount() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("namespace create eu");
+    admin.succeed("mount create kv --namespace eu");
+    admin.succeed("auth create approle --namespace eu");
+    admin.succeed("api write auth/approle/role/web token_ttl=60 --namespace eu");
+    put(&admin, "eu/kv//db", "one");
+    put(&admin, "app/db", "one");
+    let time = start_of_last_change(&admin);
+    put(&admin, "eu/kv//db", "two");
+    for command in [
+        "mount delete kv --yes",
+        "mount create kv",
+        "api delete sys/auth/approle --yes",
+        "auth create approle",
+    ] {
+        admin.succeed(&format!("{command} --namespace eu"));
+    }
+    for selection in ["--mount kv", "--kind role"] {
+        let undo = format!("undo --to {time} {selection} --namespace eu --yes");
+        assert_eq!(follow_advice(&admin, &undo), 2);
+        admin.succeed(&undo);
+    }
+    assert_eq!(admin.succeed("get eu/kv//db"), "one");
+    admin.succeed("api read auth/approle/role/web --namespace eu");
+}
+
+#[tokio::test]
+async fn the_printed_commands_restore_a_replaced_namespace() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let create = || {
+        admin.succeed("namespace create eu");
+        admin.succeed("namespace create eu/prod");
+        admin.succeed("mount create kv --namespace eu/prod");
+    };
+    create();
+    put(&admin, "eu/prod/kv//db", "one");
+    put(&admin, "app/db", "one");
+    let time = start_of_last_change(&admin);
+    put(&admin, "eu/prod/kv//db", "two");
+    admin.succeed("namespace delete eu/prod --yes");
+    admin.succeed("namespace delete eu --yes");
+    create();
+    let undo = format!("undo --to {time} --kind policy --namespace eu --yes");
+    assert_eq!(follow_advice(&admin, &undo), 3);
+    admin.succeed(&undo);
+    admin.succeed("namespace create eu/prod");
+    admin.succeed("mount create kv --namespace eu/prod");
+    let undo = format!("undo --to {time} --mount kv --namespace eu/prod --yes");
+    assert_eq!(follow_advice(&admin, &undo), 2);
+    admin.succeed(&undo);
+    assert_eq!(admin.succeed("get eu/prod/kv//db"), "one");
 }
 
 #[tokio::test]
