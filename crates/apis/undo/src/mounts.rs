@@ -73,7 +73,10 @@ async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Optio
     } else {
         format!("It was deleted. {restore}")
     };
-    let reason = format!("another mount had this path at that time. {advice}");
+    let reason = match present {
+        Some(_) => format!("another mount had this path at that time. {advice}"),
+        None => format!("the mount of that time is no longer at this path. {advice}"),
+    };
     Ok(Some(obstacle(&subject, reason)))
 }
 

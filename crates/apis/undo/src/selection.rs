@@ -68,7 +68,8 @@ pub(super) async fn check_existence(
             "no secret has this name; select a directory with --prefix".to_owned()
         } else if looks_printed(filter) {
             "you can see no mount at the path before `//`, and no secret has this literal name. Check the name, or look in \
-             `conclave mount deleted` and `conclave namespace deleted`"
+             `conclave mount deleted` and `conclave namespace deleted`. If the mount was moved, select its earlier path with \
+             --mount to see how to move it back"
                 .to_owned()
         } else {
             MATCHES_NOTHING.to_owned()

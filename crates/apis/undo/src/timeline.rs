@@ -90,7 +90,16 @@ impl Timelines {
             configuration: request.configuration.clone(),
             ..HistoryQuery::default()
         };
-        let mut selected = Events::read(api, query, change).await?;
+        let mut selected = match Events::read(api, query, change).await {
+            // History knows only present paths, but a mount or namespace may have had this one at that time.
+            Err(error) if error.code == ErrorCode::NotFound => {
+                return match check_location(api, request, report).await {
+                    Ok(false) => Ok(Self::default()),
+                    _ => Err(error),
+                };
+            }
+            events => events?,
+        };
         let starts = [
             selected.secrets.first().map(|entry| entry.time_ms),
             selected.objects.first().map(|entry| entry.time_ms),
@@ -117,14 +126,9 @@ impl Timelines {
                 .push(obstacle("objects that you may not read", reason));
         }
         selected.report_omissions(since_ms, change, report)?;
-        if let Some(to_ms) = request.to_ms {
-            let obstacle_count = report.obstacles.len();
-            namespaces::check_location(api, request, to_ms, report).await?;
-            mounts::check_location(api, request, to_ms, report).await?;
-            // The events may be those of another namespace or mount, which must stay as it is.
-            if report.obstacles.len() > obstacle_count {
-                return Ok(Self::default());
-            }
+        // The events may be those of another namespace or mount, which must stay as it is.
+        if !check_location(api, request, report).await? {
+            return Ok(Self::default());
         }
         memberships::check(api, request, since_ms, report).await?;
         if let Some(to_ms) = request.to_ms {
@@ -226,6 +230,23 @@ impl<E> Timeline<E> {
             )
         }
     }
+}
+
+/// Lists an obstacle, and returns false, unless the selected namespace and mount are those of the time to return to.
+async fn check_location(
+    api: &Api,
+    request: &UndoRequest,
+    report: &mut UndoReport,
+) -> Result<bool, TaskError> {
+    let Some(to_ms) = request.to_ms else {
+        return Ok(true);
+    };
+    let obstacle_count = report.obstacles.len();
+    namespaces::check_location(api, request, to_ms, report).await?;
+    if report.obstacles.len() == obstacle_count {
+        mounts::check_location(api, request, to_ms, report).await?;
+    }
+    Ok(report.obstacles.len() == obstacle_count)
 }
 
 /// The events of these secrets in one mount under all the names that they had, oldest first.

@@ -77,14 +77,29 @@ impl MountQuery {
     }
 }
 
-/// Gives the selected mount its own namespace and path, because a caller's `mount` can start with namespaces.
+/// Gives the selected mount its own namespace and path, because a caller's `mount` can start with namespaces. A path without a
+/// mount gets the deepest namespace of `mounts` that contains it.
 pub fn split_namespace(location: Location, mounts: &[MountDescription]) -> Location {
     let path = location.to_string();
+    let mut locations = mounts
+        .iter()
+        .map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)));
+    if let Some(mount_location) = locations.find(|other| other.to_string() == path) {
+        return mount_location;
+    }
+    let namespace_bytes = location.namespace.as_ref().map_or(0, String::len);
     mounts
         .iter()
-        .map(|mount| Location::new(Some(&mount.namespace), Some(&mount.path)))
-        .find(|other| other.to_string() == path)
-        .unwrap_or(location)
+        .filter(|mount| mount.namespace.len() > namespace_bytes)
+        .filter_map(|mount| {
+            let mount_path = path.strip_prefix(mount.namespace.as_str())?.strip_prefix('/')?;
+            Some((mount.namespace.as_str(), mount_path))
+        })
+        .filter(|(_, mount_path)| !mount_path.is_empty())
+        .max_by_key(|(namespace, _)| namespace.len())
+        .map_or(location, |(namespace, mount_path)| {
+            Location::new(Some(namespace), Some(mount_path))
+        })
 }
 
 #[cfg(test)]

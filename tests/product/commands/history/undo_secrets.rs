@@ -384,6 +384,35 @@ async fn the_printed_commands_restore_a_replaced_namespace() {
 }
 
 #[tokio::test]
+async fn the_printed_command_brings_a_mount_back_to_an_empty_path() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("namespace create eu");
+    admin.succeed("mount create kv --namespace eu");
+    put(&admin, "eu/kv//db", "one");
+    put(&admin, "app/db", "one");
+    let time = start_of_last_change(&admin);
+    for (removal, selection) in [
+        ("mount move kv away --namespace eu", "--mount kv --namespace eu"),
+        ("mount move kv away --namespace eu", "--mount eu/kv"),
+        ("mount delete kv --namespace eu", "--mount eu/kv"),
+        ("namespace delete eu", "--mount kv --namespace eu"),
+    ] {
+        put(&admin, "eu/kv//db", "two");
+        admin.succeed(&format!("{removal} --yes"));
+        let undo = format!("undo --to {time} {selection} --yes");
+        assert_eq!(follow_advice(&admin, &undo), 1, "{removal}");
+        admin.succeed(&undo);
+        assert_eq!(admin.succeed("get eu/kv//db"), "one");
+    }
+    admin.expect(
+        &format!("undo --to {time} --mount eu/typo --yes"),
+        3,
+        &["no KV mount"],
+    );
+}
+
+#[tokio::test]
 async fn roles_return_only_in_the_mounts_of_that_time() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
