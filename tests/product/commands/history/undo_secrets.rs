@@ -375,10 +375,9 @@ async fn the_printed_commands_restore_a_replaced_namespace() {
     let undo = format!("undo --to {time} --kind policy --namespace eu --yes");
     assert_eq!(follow_advice(&admin, &undo), 3);
     admin.succeed(&undo);
-    admin.succeed("namespace create eu/prod");
-    admin.succeed("mount create kv --namespace eu/prod");
+    // The child returns after its parent, and its namesake is listed as deleted too.
     let undo = format!("undo --to {time} --mount kv --namespace eu/prod --yes");
-    assert_eq!(follow_advice(&admin, &undo), 2);
+    assert_eq!(follow_advice(&admin, &undo), 1);
     admin.succeed(&undo);
     assert_eq!(admin.succeed("get eu/prod/kv//db"), "one");
 }
