@@ -1,10 +1,14 @@
 //! Counts the entries of a selection per period, newest first, in pages of about a second.
+//!
+//! Each entry is one leaf of the Merkle tree, in the order of time. So if only a period is selected, a bucket's total in the
+//! live log is the distance between two leaves, and only the denied and failed entries are visited, through their index.
 
 use crate::{AuditSearch, FoundEntry, LogSnapshot, ScanOptions, Selector, invalid};
 use conclave_audit::entry_id::{format_entry_id, parse_entry_id};
 use conclave_cluster::{
+    audit::lost_ranges,
     model::{AuditKey, AuditRecord, OutcomeKind},
-    state::AuditFilter,
+    state::{AuditFilter, StateView},
 };
 use conclave_process::telemetry::in_current_span;
 use conclave_proto::{
@@ -13,6 +17,7 @@ use conclave_proto::{
 };
 use conclave_service::operations::{Caller, OperationError};
 use std::{
+    io,
     ops::{ControlFlow, Range},
     time::Duration,
 };
@@ -94,11 +99,18 @@ impl HistogramPage {
         (self.selector.since_ms, self.selector.until_ms) = (Some(period.start), Some(period.end));
         let date_ms = |state_ms: u64| log.view().calendar().ordered_date_ms(state_ms);
         let mut histogram = empty_histogram(&(date_ms(period.start)..date_ms(period.end)), self.buckets_max);
+        let selects_all =
+            !self.needs_details && self.selector.actions.is_empty() && self.selector.outcome.is_none();
+        let edges = match selects_all {
+            true => bucket_edges(log.view(), &histogram, &period)?,
+            false => None,
+        };
+        let has_edges = edges.is_some();
         let mut oldest_ms = period.end;
-        let mut add = |time_ms: u64, outcome: OutcomeKind| {
+        let mut add = |time_ms: u64, outcome: OutcomeKind, adds_to_total: bool| {
             let position = date_ms(time_ms).saturating_sub(histogram.since_ms) / histogram.bucket_ms;
             if let Some(bucket) = histogram.buckets.get_mut(position as usize) {
-                bucket.total += 1;
+                bucket.total += u64::from(adds_to_total);
                 bucket.denied += u64::from(outcome == OutcomeKind::Denied);
                 bucket.failed += u64::from(!matches!(outcome, OutcomeKind::Done | OutcomeKind::Denied));
             }
@@ -111,16 +123,28 @@ impl HistogramPage {
         };
         let result = if self.needs_details {
             let mut visit = |hit: FoundEntry| {
-                add(hit.entry.time_ms, hit.entry.outcome);
+                add(hit.entry.time_ms, hit.entry.outcome, true);
                 ControlFlow::Continue(())
             };
             log.scan(&self.selector, options, &mut visit, &mut |_| {
                 ControlFlow::Continue(())
             })?
         } else {
-            let mut count = |record: &AuditRecord| add(record.time_ms, record.outcome);
-            log.scan_unencrypted_fields(&self.selector, options, &mut count)?
+            let mut count = |record: &AuditRecord, is_live: bool| {
+                add(record.time_ms, record.outcome, !(is_live && has_edges));
+            };
+            log.scan_unencrypted_fields(&self.selector, options, has_edges, &mut count)?
         };
+        if let Some(edges) = edges {
+            // This page has the entries after `next`, up to and including its cursor.
+            let first_leaf = result.next.map_or(Ok(0), |key| leaf_after(log.view(), key))?;
+            let end_leaf = options
+                .cursor
+                .map_or(Ok(u64::MAX), |key| leaf_after(log.view(), key))?;
+            for (bucket, pair) in histogram.buckets.iter_mut().zip(edges.windows(2)) {
+                bucket.total += pair[1].min(end_leaf).saturating_sub(pair[0].max(first_leaf));
+            }
+        }
         histogram.complete_since_ms = date_ms(match result.next {
             Some(key) => time_at(Some(key))?.unwrap_or(oldest_ms).min(oldest_ms),
             None => period.start,
@@ -130,6 +154,41 @@ impl HistogramPage {
             .map(|key| format!("{}:{}:{}", period.start, period.end, format_entry_id(&key)));
         histogram.coverage = result.coverage;
         Ok(histogram)
+    }
+}
+
+/// The first live leaf of each bucket, and the leaf after the last bucket. `None` if entries and leaves differ in the period,
+/// because entries predate the tree or are lost.
+fn bucket_edges(
+    view: &StateView,
+    histogram: &AuditHistogram,
+    period: &Range<u64>,
+) -> io::Result<Option<Vec<u64>>> {
+    let (tree, mut edges, mut date_ms) = (view.audit_tree()?, Vec::new(), histogram.since_ms);
+    for _ in 0..=histogram.buckets.len() {
+        let filter = AuditFilter {
+            since_ms: Some(view.calendar().state_ms(date_ms).clamp(period.start, period.end)),
+            ..AuditFilter::default()
+        };
+        let leaf = match view.audit(&filter, None, 1, false)?.records.first() {
+            Some((key, _)) => tree.leaf_of(*key)?,
+            None => Some(tree.size()),
+        };
+        let Some(leaf) = leaf else { return Ok(None) };
+        edges.push(leaf);
+        date_ms = date_ms.saturating_add(histogram.bucket_ms);
+    }
+    let has_loss = lost_ranges(view)?.iter().any(|range| range.end_leaf > edges[0]);
+    Ok((!has_loss).then_some(edges))
+}
+
+/// The leaf of the first live entry after a key. 0 if that entry predates the tree.
+fn leaf_after(view: &StateView, key: AuditKey) -> io::Result<u64> {
+    let tree = view.audit_tree()?;
+    let page = view.audit(&AuditFilter::default(), Some(key), 2, false)?;
+    match page.records.iter().find(|(next_key, _)| *next_key > key) {
+        Some((next_key, _)) => Ok(tree.leaf_of(*next_key)?.unwrap_or(0)),
+        None => Ok(tree.size()),
     }
 }
 

@@ -97,7 +97,9 @@ struct Scan<'a> {
     visit: &'a mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
     progress: &'a mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
     /// If set, it receives the matching entries instead of `visit`, and nothing is decrypted.
-    count: Option<&'a mut dyn FnMut(&AuditRecord)>,
+    count: Option<&'a mut EntryCounter<'a>>,
+    /// Whether the entries of the live log with the outcome `done` are left out.
+    skips_done: bool,
     candidate_count: u64,
     /// The time of the last candidate.
     reached_ms: Option<u64>,
@@ -107,6 +109,9 @@ struct Scan<'a> {
     has_read_counts: bool,
     coverage: AuditCoverage,
 }
+
+/// Receives an entry, and whether it is in the live log.
+pub(crate) type EntryCounter<'a> = dyn FnMut(&AuditRecord, bool) + 'a;
 
 /// Whether a scan continues. `Break` has the key at which to resume.
 type Flow = ControlFlow<AuditKey>;
@@ -169,15 +174,17 @@ impl LogSnapshot {
         visit: &mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
         progress: &mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
     ) -> Result<ScanResult, OperationError> {
-        self.run_scan(selector, options, visit, progress, None)
+        self.run_scan(selector, options, visit, progress, None, false)
     }
 
-    /// Like [`Self::scan`] without decrypting, for a selector that filters only by time, action and outcome.
+    /// Like [`Self::scan`] without decrypting, for a selector that filters only by time, action and outcome. With
+    /// `skips_done` it must filter only by time, and the live log's entries with the outcome `done` are not visited.
     pub(crate) fn scan_unencrypted_fields(
         &self,
         selector: &Selector,
         options: ScanOptions,
-        count: &mut dyn FnMut(&AuditRecord),
+        skips_done: bool,
+        count: &mut EntryCounter<'_>,
     ) -> Result<ScanResult, OperationError> {
         let proceed = ControlFlow::Continue(());
         self.run_scan(
@@ -185,7 +192,8 @@ impl LogSnapshot {
             options,
             &mut |_| proceed,
             &mut |_| proceed,
-            Some(&mut |record: &AuditRecord| count(record)),
+            Some(&mut |record: &AuditRecord, is_live: bool| count(record, is_live)),
+            skips_done,
         )
     }
 
@@ -195,7 +203,8 @@ impl LogSnapshot {
         options: ScanOptions,
         visit: &'a mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
         progress: &'a mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
-        count: Option<&'a mut dyn FnMut(&AuditRecord)>,
+        count: Option<&'a mut EntryCounter<'a>>,
+        skips_done: bool,
     ) -> Result<ScanResult, OperationError> {
         let end_of_log = if options.newest_first { LAST_KEY } else { FIRST_KEY };
         let mut scan = Scan {
@@ -208,6 +217,7 @@ impl LogSnapshot {
             visit,
             progress,
             count,
+            skips_done,
             candidate_count: 0,
             reached_ms: None,
             has_key_counts: false,
@@ -374,7 +384,9 @@ impl Scan<'_> {
                 return Ok(Flow::Break(from.key));
             }
             for archived_entry in in_order(chunk.read(&mut file, part.end)?, self.newest_first) {
-                if self.precedes_start(archived_entry.key) || !self.count_candidate(&archived_entry.record) {
+                if self.precedes_start(archived_entry.key)
+                    || !self.count_candidate(&archived_entry.record, false)
+                {
                     continue;
                 }
                 let entry =
@@ -402,7 +414,7 @@ impl Scan<'_> {
                 return Ok(Flow::Break(position));
             }
             let mut batch = candidates.next_batch()?;
-            batch.retain(|(_, record)| self.count_candidate(record));
+            batch.retain(|(_, record)| self.count_candidate(record, true));
             for ((key, record), entry) in batch.iter().zip(log.decrypt(&batch)?) {
                 if self.offer(record, entry).is_break() {
                     return Ok(Flow::Break(*key));
@@ -423,6 +435,15 @@ impl Scan<'_> {
             outcome: outcome.filter(|outcome| *outcome != OutcomeKind::Done || !actions.is_empty()),
             ..AuditFilter::default()
         };
+        if self.skips_done {
+            let outcomes = OutcomeKind::ALL.into_iter();
+            let outcomes = outcomes.filter(|outcome| *outcome != OutcomeKind::Done);
+            let filters = outcomes.map(|outcome| AuditFilter {
+                outcome: Some(outcome),
+                ..base_filter.clone()
+            });
+            return Ok(filters.collect());
+        }
         let mut filters = vec![base_filter.clone()];
         if let Some((principals, identities)) = self.indexed_callers()? {
             let principal_filter = |principal| AuditFilter {
@@ -507,13 +528,13 @@ impl Scan<'_> {
     }
 
     /// Counts a candidate, and returns whether it needs to be decrypted.
-    fn count_candidate(&mut self, record: &AuditRecord) -> bool {
+    fn count_candidate(&mut self, record: &AuditRecord, is_live: bool) -> bool {
         self.candidate_count += 1;
         self.reached_ms = Some(record.time_ms);
         let may_match = self.prefilter.may_match(record);
         match &mut self.count {
             Some(count) if may_match => {
-                count(record);
+                count(record, is_live);
                 false
             }
             _ => may_match,

@@ -198,6 +198,38 @@ async fn a_histogram_counts_what_a_search_finds() {
 }
 
 #[tokio::test]
+async fn a_histogram_from_leaf_numbers_equals_one_from_a_scan() {
+    let cluster = one_node().await;
+    let (root, staff) = (Vault::root(&cluster), staff_token(&cluster).await);
+    staff.get("secret/data/other").await.expect(403);
+    staff.get("secret/data/app/missing").await.expect(404);
+    for _ in 0..10 {
+        root.put("app/db", json!({"a": "b"})).await;
+    }
+    let auditor = Setec::administrator(&cluster);
+    let search = json!({"newest_first": true, "limit": 5});
+    let search = post(&auditor, "audit/search", search).await.expect(200).json();
+    let bound_ms = |field: &str| search["coverage"][field].as_u64().expect("a time");
+    let (since_ms, until_ms) = (bound_ms("since_ms"), bound_ms("until_ms"));
+    let next = search["next"].as_str().expect("a cursor");
+    for cursor in [None, Some(format!("{since_ms}:{until_ms}:{next}"))] {
+        let buckets = async |all_mounts: bool| {
+            let selection = json!({"since_ms": since_ms, "until_ms": until_ms, "all_mounts": all_mounts});
+            let request = json!({"selection": selection, "cursor": cursor});
+            let response = post(&auditor, "audit/histogram", request).await;
+            response.expect(200).json()["buckets"].take()
+        };
+        // `all_mounts` selects the same entries, but each is decrypted.
+        let (counted, scanned) = (buckets(false).await, buckets(true).await);
+        assert_eq!(counted, scanned, "{cursor:?}");
+        for field in ["total", "denied", "failed"] {
+            let mut buckets = counted.as_array().expect("buckets").iter();
+            assert!(buckets.any(|bucket| bucket[field] != 0), "{field}: {counted}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_policy_is_validated_by_line_without_an_audit_entry() {
     let cluster = one_node().await;
     let page = Page::log_in(&cluster, staff_token(&cluster).await.token()).await;
