@@ -88,7 +88,7 @@ impl PastReader<'_> {
         loop {
             let stretch = self
                 .reader
-                .read(selection, cursor, STRETCH_RECORDS, self.app.deadline());
+                .read(selection, cursor, STRETCH_RECORDS, None, self.app.deadline());
             let stretch = runtime.block_on(stretch)?;
             let unreadable_ms = stretch
                 .unreadable_ms

@@ -5,7 +5,7 @@ use conclave_identity::Caller;
 use conclave_proto::{history::ObjectDifference, identity::AuditIdentity};
 use conclave_seal::{Binding, DecryptError, Keyring, Kind};
 use conclave_types::{name::NamespacePath, plaintext};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 /// The plaintext of a note. It is stored, so fields added later need a default.
 #[derive(Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub struct NoteContent {
 
 /// A step's change of a configuration record. The fields are those of `HistoryView` and `ConfigurationEvent`.
 #[derive(Serialize, Deserialize)]
-pub struct ObjectChange {
+pub struct ObjectChange<Difference = ObjectDifference> {
     /// The storage path of its namespace.
     pub namespace: String,
     pub kind: String,
@@ -29,7 +29,19 @@ pub struct ObjectChange {
     pub path: String,
     pub state: String,
     pub summary: String,
-    pub difference: ObjectDifference,
+    pub difference: Difference,
+}
+
+/// A change without the object's contents, which are most of the cost of decoding it.
+pub type ObjectOutline = ObjectChange<IgnoredAny>;
+
+/// A test of an object by its outline.
+pub type OutlineFilter = dyn Fn(&ObjectOutline) -> bool + Send + Sync;
+
+/// The part of [`NoteContent`] that has the outline.
+#[derive(Deserialize)]
+struct NoteOutline {
+    object: Option<ObjectOutline>,
 }
 
 impl NoteContent {
@@ -70,6 +82,18 @@ impl NoteContent {
     pub fn open(keyring: &Keyring, note: &HistoryNote, commitment: &[u8; 32]) -> Result<Self, DecryptError> {
         let json = keyring.decrypt(&binding(commitment, note.change), &note.content)?;
         serde_json::from_slice(&json).map_err(|_| DecryptError::Malformed)
+    }
+
+    /// Like [`Self::open`], for only the outline of the object. `None` if the note has none, or is unreadable.
+    pub fn open_outline(
+        keyring: &Keyring,
+        note: &HistoryNote,
+        commitment: &[u8; 32],
+    ) -> Option<ObjectOutline> {
+        let json = keyring
+            .decrypt(&binding(commitment, note.change), &note.content)
+            .ok()?;
+        serde_json::from_slice::<NoteOutline>(&json).ok()?.object
     }
 }
 

@@ -1,12 +1,27 @@
 //! What callers without `audit` see of history.
 
-use super::{history, names, native, parse_page, read_policy, write};
+use super::{history, names, native, parse_page, read_policy, start, write};
+use conclave_proto::history::HistoryPage;
 use conclave_testkit::{
     TestCluster,
+    requests::metric,
     setec::{Setec, send},
     vault::Vault,
 };
+use futures::{StreamExt, stream};
 use serde_json::{Value, json};
+
+async fn page_for(cluster: &TestCluster, token: &Vault, query: Value) -> HistoryPage {
+    let request = native(&Setec::new(cluster, None), "history/list", &query);
+    parse_page(send(request.bearer_auth(token.token())).await)
+}
+
+async fn add_hidden_events(root: &Vault, count: usize) {
+    let add = |number: usize| async move {
+        write(root, "identity/entity", json!({"name": format!("e{number}")})).await;
+    };
+    stream::iter(0..count).for_each_concurrent(8, add).await;
+}
 
 #[tokio::test]
 async fn without_audit_a_caller_sees_what_they_may_read_and_no_other_author() {
@@ -93,4 +108,59 @@ async fn without_audit_a_caller_sees_what_they_may_read_and_no_other_author() {
     send(native(&auditor, "history/retention", &json!({"keep_days": 1})))
         .await
         .expect(403);
+}
+
+/// After the first stretch, hidden events are skipped by their outlines.
+#[tokio::test]
+async fn visible_events_and_hidden_parents_are_found_behind_many_hidden_events() {
+    let (cluster, root) = start().await;
+    let rules = ["sys/policies/acl/reader", "identity/group/name/child"].map(read_policy);
+    root.write_policy("reader", &rules.concat()).await;
+    let child = write(&root, "identity/group", json!({"name": "child"})).await;
+    let parent = json!({"name": "parent", "member_group_ids": [child["id"]]});
+    let parent = write(&root, "identity/group", parent).await;
+    write(
+        &root,
+        "identity/group/name/parent",
+        json!({"member_group_ids": []}),
+    )
+    .await;
+    let (reader, _) = root.create_token(json!({"policies": ["reader"]})).await;
+    add_hidden_events(&root, 150).await;
+
+    let page = page_for(&cluster, &reader, json!({})).await;
+    assert_eq!(names(&page), ["reader", "child"]);
+    assert!(page.has_hidden_events && page.next.is_none());
+    let child_id = child["id"].as_str().expect("an ID");
+    assert_eq!(json!(page.hidden_parents[child_id]), json!([parent["id"]]));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_first_page_with_a_change_does_not_read_all_hidden_events() {
+        let (cluster, root) = start().await;
+        root.write_policy("reader", &read_policy("sys/policies/acl/*"))
+            .await;
+        let (reader, _) = root.create_token(json!({"policies": ["reader"]})).await;
+        add_hidden_events(&root, 8_000).await;
+        root.write_policy("new", &read_policy("a")).await;
+
+        let rows_read = async || metric(&cluster, 0, "conclave_state_rows_read_total").await;
+        let measure = async |query: Value| {
+            let before = rows_read().await;
+            let page = page_for(&cluster, &reader, query).await;
+            (page, rows_read().await - before)
+        };
+        let (full_page, full_rows) = measure(json!({"limit": 50})).await;
+        assert_eq!(names(&full_page), ["reader", "new"]);
+        // A repetition excludes background work.
+        let (first_page, rows) = measure(json!({})).await;
+        let rows = rows.min(measure(json!({})).await.1);
+        assert!(rows < 0.75 * full_rows, "{rows} of {full_rows} rows");
+        assert_eq!(names(&first_page), ["new"]);
+        let second_page = page_for(&cluster, &reader, json!({"after": first_page.next})).await;
+        assert_eq!(names(&second_page), ["reader"]);
+    }
 }

@@ -33,6 +33,7 @@ use std::sync::Arc;
 const NAMED_VERSIONS_MAX: usize = 5;
 
 /// Where mounts and namespaces are now.
+#[derive(Clone)]
 pub(super) struct Locations {
     pub(super) mounts: Arc<MountDirectory>,
 }
@@ -67,7 +68,7 @@ impl Locations {
         Ok(mounts)
     }
 
-    pub(super) fn of_object(&self, object: &ObjectChange) -> ObjectLocation<'_> {
+    pub(super) fn of_object<Difference>(&self, object: &ObjectChange<Difference>) -> ObjectLocation<'_> {
         let Some(namespace) = self.mounts.live_namespace(&object.namespace) else {
             return ObjectLocation::default();
         };

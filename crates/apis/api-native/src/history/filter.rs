@@ -1,12 +1,12 @@
 //! Checks a query, and decides which events it selects and the caller may see.
 
 use super::{
-    describe::{Locations, full_path, location_of},
+    describe::{Locations, ObjectLocation, full_path, location_of},
     replacement::PathQuery,
 };
 use crate::{audit::invalid_field, call::Call, errors::NativeError};
 use conclave_api::token_auth::{PathFilter, SecretAccess};
-use conclave_audit::history_note::ObjectChange;
+use conclave_audit::history_note::{ObjectChange, ObjectOutline, OutlineFilter};
 use conclave_cluster::{
     model::{HistoryTag, NameHmac, NameKey},
     state::HistoryLane,
@@ -25,7 +25,10 @@ use conclave_types::{
     grants::Action as Right,
     name::{FullName, SecretName, StorePath},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 const GROUP_BY_ID: &str = "identity/group/id/";
 const GROUP_BY_NAME: &str = "identity/group/name/";
@@ -57,7 +60,7 @@ pub(super) struct EventFilter<'a> {
 
 /// What a caller without `audit` may see.
 struct Restriction<'a> {
-    is_readable: Box<PathFilter>,
+    is_readable: Arc<PathFilter>,
     /// The decisions about secrets so far.
     visible_secrets: BTreeMap<FullName, bool>,
     /// The query's namespace, if that is the token's own. The token did not guess it, so hidden events elsewhere do not count.
@@ -158,7 +161,7 @@ impl<'a> EventFilter<'a> {
             locations,
             selection,
             restriction: is_readable.map(|is_readable| Restriction {
-                is_readable,
+                is_readable: is_readable.into(),
                 visible_secrets: BTreeMap::new(),
                 own_namespace,
                 has_usable_mount,
@@ -167,6 +170,18 @@ impl<'a> EventFilter<'a> {
             has_hidden_events: false,
             hidden_parents: BTreeMap::new(),
         })
+    }
+
+    /// Selects the objects whose events can no longer affect the page. Once `has_hidden_events` is set, those are all hidden
+    /// ones except groups, which can add to `hidden_parents`.
+    pub(super) fn skipped_objects(&self) -> Option<Arc<OutlineFilter>> {
+        let restriction = self.restriction.as_ref().filter(|_| self.has_hidden_events)?;
+        let (is_readable, locations) = (restriction.is_readable.clone(), self.locations.clone());
+        let is_skipped: Arc<OutlineFilter> = Arc::new(move |object: &ObjectOutline| {
+            !object.path.starts_with(GROUP_BY_ID)
+                && !may_read_object(object, &locations.of_object(object), &*is_readable)
+        });
+        Some(is_skipped)
     }
 
     /// Applies the conditions that the selection could not, and removes the names that the caller may not read.
@@ -309,16 +324,10 @@ impl<'a> EventFilter<'a> {
             self.has_hidden_events |= counts_if_hidden;
             return false;
         };
-        let is_readable = |path: &str| (restriction.is_readable)(namespace, path);
-        let path_by_name = match object.kind.as_str() {
-            "group" => Some(format!("{GROUP_BY_NAME}{}", object.name)),
-            "person" => Some(format!("identity/entity/name/{}", object.name)),
-            _ => None,
-        };
-        let mut paths = location.path.iter().chain(&path_by_name);
-        if paths.any(|path| is_readable(path.as_str())) {
+        if may_read_object(object, &location, &*restriction.is_readable) {
             return is_selected;
         }
+        let is_readable = |path: &str| (restriction.is_readable)(namespace, path);
         let path_query = restriction.path_query.as_ref();
         self.has_hidden_events |=
             counts_if_hidden || path_query.is_some_and(|query| query.may_be_replaced_by(object, is_selected));
@@ -336,6 +345,24 @@ impl<'a> EventFilter<'a> {
         }
         false
     }
+}
+
+/// Whether a restricted caller may read an object by any of its paths.
+fn may_read_object<Difference>(
+    object: &ObjectChange<Difference>,
+    location: &ObjectLocation<'_>,
+    is_readable: &PathFilter,
+) -> bool {
+    let Some(namespace) = location.namespace else {
+        return false;
+    };
+    let path_by_name = match object.kind.as_str() {
+        "group" => Some(format!("{GROUP_BY_NAME}{}", object.name)),
+        "person" => Some(format!("identity/entity/name/{}", object.name)),
+        _ => None,
+    };
+    let mut paths = location.path.iter().chain(&path_by_name);
+    paths.any(|path| is_readable(namespace, path.as_str()))
 }
 
 /// The name key of the filter's secret or store. Only an auditor learns that its mount does not exist.

@@ -26,6 +26,9 @@ use page::PageBuilder;
 /// selected, so where a page ends reveals no name that the caller may not see.
 const EXAMINED_RECORDS_MAX: usize = 50_000;
 const EXAMINED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A restricted caller who sets no limit does not wait for a full page. It ends once it has a change, and the latest stretches
+/// had this many records and added nothing. That depends only on visible events and on the number of records.
+const UNLISTED_RECORDS_MAX: usize = 3_000;
 /// Stretches double in size between these numbers of records, so that a short page decrypts little.
 const STRETCH_RECORDS_MIN: usize = 128;
 const STRETCH_RECORDS_MAX: usize = 4096;
@@ -43,14 +46,25 @@ pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
     let mut filter = EventFilter::new(&call, &query, &locations, reader.is_restricted).await?;
     let mut gaps = reader.gaps(filter.selection, app.deadline()).await?;
     let (mut record_count, mut note_bytes, mut stretch_records) = (0, 0, STRETCH_RECORDS_MIN);
+    let may_end_early = reader.is_restricted && query.limit.is_none() && query.secrets.is_none();
+    let mut unlisted_records = 0;
     'page: loop {
-        let stretch = reader.read(filter.selection, cursor, stretch_records, app.deadline());
+        let is_skipped = filter.skipped_objects();
+        let stretch = reader.read(
+            filter.selection,
+            cursor,
+            stretch_records,
+            is_skipped,
+            app.deadline(),
+        );
         let stretch = stretch.await?;
         gaps.extend(stretch.unreadable_ms.map(unreadable_gap));
+        unlisted_records += stretch.record_count;
         for mut event in stretch.events {
             if !filter.admits(&mut event).await? {
                 continue;
             }
+            unlisted_records = 0;
             let has_author =
                 !reader.is_restricted || event.details.principal == call.caller.principal.as_str();
             if let Err(last_cursor) = builder.add(event, has_author, &locations) {
@@ -64,6 +78,9 @@ pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
             note_bytes + stretch.note_bytes,
         );
         if cursor.is_none() || record_count >= EXAMINED_RECORDS_MAX || note_bytes >= EXAMINED_BYTES_MAX {
+            break;
+        }
+        if may_end_early && !builder.is_empty() && unlisted_records >= UNLISTED_RECORDS_MAX {
             break;
         }
         stretch_records = STRETCH_RECORDS_MAX.min(2 * stretch_records);

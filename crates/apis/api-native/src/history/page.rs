@@ -71,6 +71,10 @@ impl PageBuilder {
         Ok(())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
     pub(super) fn into_changes(self) -> Vec<HistoryChange> {
         self.changes
     }

@@ -7,7 +7,7 @@ use crate::{
 };
 use conclave_audit::{
     PlainRecord, Subject,
-    history_note::{NoteContent, ObjectChange, request_tag},
+    history_note::{NoteContent, ObjectChange, OutlineFilter, request_tag},
 };
 use conclave_cluster::{
     command::MetadataRead,
@@ -21,7 +21,7 @@ use conclave_proto::history::HistoryGap;
 use conclave_seal::{DecryptError, Keyring};
 use conclave_types::{grants::Action as Right, name::FullName};
 use futures::{FutureExt, future::BoxFuture};
-use std::{io, ops::ControlFlow};
+use std::{io, ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
 
 /// A stretch ends after this many bytes of notes.
@@ -128,17 +128,26 @@ impl Operations {
 }
 
 impl HistoryReader<'_> {
-    /// Examines up to `records_max` records after `cursor`.
+    /// Examines up to `records_max` records after `cursor`. It leaves out the configuration events that `is_skipped` selects,
+    /// without decrypting their authors or decoding their contents.
     pub fn read(
         &self,
         selection: HistorySelection,
         cursor: Option<HistoryCursor>,
         records_max: usize,
+        is_skipped: Option<Arc<OutlineFilter>>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<HistoryStretch, OperationError>> {
         let is_restricted = self.is_restricted;
         let read = move |view: &StateView, keyring: &Keyring| {
-            selection.read(view, keyring, cursor, records_max, is_restricted)
+            selection.read(
+                view,
+                keyring,
+                cursor,
+                records_max,
+                is_restricted,
+                is_skipped.as_deref(),
+            )
         };
         self.operations.read_audit(self.caller, deadline, read).boxed()
     }
@@ -162,6 +171,7 @@ impl HistorySelection {
         cursor: Option<HistoryCursor>,
         records_max: usize,
         is_restricted: bool,
+        is_skipped: Option<&OutlineFilter>,
     ) -> io::Result<HistoryStretch> {
         // Such a caller may know a secret only by its present name.
         let name_key = self.name_key.filter(|_| is_restricted);
@@ -192,6 +202,12 @@ impl HistorySelection {
                     .as_ref()
                     .map_or(0, |note| note.content.ciphertext.len());
                 if !self.may_select(&record, named_secret) {
+                    continue;
+                }
+                if let (Some(is_skipped), Some(note), None) = (is_skipped, &record.note, &record.secret)
+                    && let Some(object) = NoteContent::open_outline(keyring, note, &record.commitment)
+                    && is_skipped(&object)
+                {
                     continue;
                 }
                 let change = record.secret.as_ref().filter(|_| is_restricted);
