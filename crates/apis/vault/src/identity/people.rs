@@ -245,38 +245,32 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
         let ids = search_keys::all_ids(&call.app, home).await?;
         unreadable = ids.iter().filter(|id| !may_read(id)).count();
     }
-    let next = if is_disabled_only {
+    // IDs from an index, each with whether it can match. Only those are decrypted.
+    let indexed_ids = if is_disabled_only {
         let mut ids = search_keys::disabled_ids(&call.app, home).await?;
         ids.retain(|id| Some(id) > after.as_ref() && may_read(id));
-        let mut last_id = None;
-        for id in ids {
-            match people.entity(EntityKey::Id(&id)).await {
-                Ok(Some(entity)) if entity.is_disabled => key_info.extend(select(&entity)),
-                Ok(_) | Err(OperationError::Damaged(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-            if bounds.is_reached(key_info.len()) {
-                last_id = Some(id);
-                break;
-            }
-        }
-        last_id
-    } else if let Some(entities) = candidates {
+        Some(Vec::from_iter(ids.into_iter().map(|id| (id, true))))
+    } else if !is_exact && prefixes.is_empty() && !texts.iter().any(String::is_empty) {
+        // The pages and counts are those of the scan.
+        Some(search_keys::partial_candidates(&call.app, home, &texts, acl.is_some(), after.as_deref()).await?)
+    } else {
+        None
+    };
+    let next = if let Some(entities) = candidates {
         let readable_entities = entities.iter().filter(|entity| may_read(&entity.id));
         key_info.extend(readable_entities.filter_map(|entity| select(entity)));
         None
-    } else if !is_exact && prefixes.is_empty() && !texts.iter().any(String::is_empty) {
-        // The pages and counts are those of the scan, but only candidates are decrypted.
-        let entries =
-            search_keys::partial_candidates(&call.app, home, &texts, acl.is_some(), after.as_deref()).await?;
+    } else if let Some(entries) = indexed_ids {
         let mut last_id = None;
         for (id, is_candidate) in entries {
             if !may_read(&id) {
                 unreadable += 1;
             } else if is_candidate {
                 match people.entity(EntityKey::Id(&id)).await {
-                    Ok(Some(entity)) => key_info.extend(select(&entity)),
-                    Ok(None) | Err(OperationError::Damaged(_)) => {}
+                    Ok(Some(entity)) if entity.is_disabled || !is_disabled_only => {
+                        key_info.extend(select(&entity))
+                    }
+                    Ok(_) | Err(OperationError::Damaged(_)) => {}
                     Err(error) => return Err(error.into()),
                 }
             }
