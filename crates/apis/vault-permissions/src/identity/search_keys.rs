@@ -6,7 +6,7 @@ use conclave_api::AppState;
 use conclave_catalog::registry::Registry;
 use conclave_proto::{
     kinds::AuthKind,
-    tasks::people::{LoginMetadata, Person, PersonLogin},
+    tasks::people::{LoginMetadata, Person, PersonLogin, fold_for_search},
 };
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
@@ -49,11 +49,11 @@ impl Entity {
         names.extend(self.identifiers());
         names.extend((self.id != fold_case(&self.id)).then(|| self.id.clone()));
         let all_names = names.iter().chain([&self.name, &self.id]);
-        let lines: BTreeSet<String> = all_names.map(|name| fold_case(name)).collect();
+        let lines: BTreeSet<String> = all_names.map(|name| fold_for_search(name)).collect();
         let text_key = Registry::text_key(&Vec::from_iter(lines).join("\n"));
         let keys = names
             .iter()
-            .map(|name| search_key(&fold_case(name)))
+            .map(|name| search_key(&fold_for_search(name)))
             .chain([text_key]);
         keys.chain(self.is_disabled.then(|| DISABLED_KEY.to_owned()))
             .collect()
@@ -66,7 +66,7 @@ fn search_key(text: &str) -> String {
 }
 
 /// A superset of the entities that have one of `texts` as a name, ID or identifier, or a name that starts with one of
-/// `prefixes`. Both are in lowercase. `None` if a prefix has no `@`, or if there are `limit` candidates or more.
+/// `prefixes`. Both come from [`fold_for_search`]. `None` if a prefix has no `@`, or if there are `limit` candidates or more.
 pub async fn candidates(
     app: &AppState,
     home: &NamespacePath,
@@ -101,7 +101,7 @@ pub async fn candidates(
     Ok((entities.len() < limit).then(|| entities.into_values().collect()))
 }
 
-/// The IDs of a superset of the entities with one of the lowercase `texts` anywhere in a name, ID or identifier, each with
+/// The IDs of a superset of the entities with one of the folded `texts` anywhere in a name, ID or identifier, each with
 /// `true`. With `includes_others`, also all other IDs, each with `false`. The order and `after` are those of [`entity::page`].
 pub async fn partial_candidates(
     app: &AppState,

@@ -12,7 +12,7 @@ use conclave_api::{ApiResponse, AppState};
 use conclave_proto::{
     kinds::AuthKind,
     reports::AccessOwner,
-    tasks::people::{Application, LoginMetadata, Person, PersonLogin},
+    tasks::people::{Application, LoginMetadata, Person, PersonLogin, fold_for_search},
 };
 use conclave_service::{
     leases::Token,
@@ -201,13 +201,13 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
     let is_exact = query::flag_parameter(call.query(), "exact")?;
     let wants_applications = !query::flag_parameter(call.query(), "people_only")?;
     let is_disabled_only = query::flag_parameter(call.query(), "disabled_only")?;
-    let texts: Vec<String> = texts.iter().map(|text| text.to_lowercase()).collect();
+    let texts: Vec<String> = texts.iter().map(|text| fold_for_search(text)).collect();
     let prefixes = search::parameters(call, "prefix");
-    let prefixes: Vec<String> = prefixes.iter().map(|prefix| prefix.to_lowercase()).collect();
+    let prefixes: Vec<String> = prefixes.iter().map(|prefix| fold_for_search(prefix)).collect();
     let has_prefix = |name: &String| {
         prefixes
             .iter()
-            .any(|prefix| name.to_lowercase().starts_with(prefix))
+            .any(|prefix| fold_for_search(name).starts_with(prefix))
     };
     call.audit_lookup("all vault entities").await?;
     let acl = search::current_acl(call).await?;
@@ -225,7 +225,7 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
         let is_match = texts.iter().any(|text| person.matches(text, is_exact))
             || identifiers
                 .iter()
-                .any(|identifier| texts.contains(&identifier.to_lowercase()))
+                .any(|identifier| texts.contains(&fold_for_search(identifier)))
             || person.names.iter().any(has_prefix);
         (is_match && (wants_applications || !person.is_application)).then(|| (entity.id.clone(), person))
     };

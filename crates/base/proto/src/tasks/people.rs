@@ -12,6 +12,12 @@ use std::collections::BTreeMap;
 /// The most credentials for others in an [`OffboardResult`]. Revoking them makes room for the next.
 pub const CREATED_MAX: usize = 1_000;
 
+/// The form in which a search compares names. Lowercase is not enough: `Σ` becomes `ς` at the end of a word and `σ` elsewhere,
+/// so a part of a name would differ from the same letters in the whole name.
+pub fn fold_for_search(text: &str) -> String {
+    text.to_lowercase().replace('ς', "σ")
+}
+
 /// An entity, or a userpass user who has none yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 pub struct Person {
@@ -157,16 +163,17 @@ impl Person {
         !self.id.contains('/')
     }
 
-    /// Whether the ID or a name equals, or otherwise contains, `text`, which must be in lowercase. An ID or a generated name
+    /// Whether the ID or a name equals, or otherwise contains, `text`, in any case. An ID or a generated name
     /// matches only by a long prefix, because a short word such as `ada` occurs in many of them.
     pub fn matches(&self, text: &str, is_exact: bool) -> bool {
+        let text = fold_for_search(text);
         self.names.iter().chain([&self.id]).any(|name| {
             let is_random = *name == self.id || name.starts_with("entity_");
-            let name = name.to_lowercase();
+            let name = fold_for_search(name);
             match (is_exact, is_random) {
                 (true, _) => name == text,
-                (false, true) => text.is_empty() || (text.len() >= 8 && name.starts_with(text)),
-                (false, false) => name.contains(text),
+                (false, true) => text.is_empty() || (text.len() >= 8 && name.starts_with(&text)),
+                (false, false) => name.contains(&text),
             }
         })
     }

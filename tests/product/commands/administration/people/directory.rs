@@ -423,6 +423,24 @@ async fn one_search_finds_the_same_name_and_the_addresses_with_it() {
 }
 
 #[tokio::test]
+async fn a_search_matches_both_forms_of_sigma() {
+    let (cluster, root) = start().await;
+    let name = "Οδυσσευς.Παπας";
+    root.post("identity/entity", json!({"name": name}))
+        .await
+        .expect(200);
+    for (route, field, query) in [
+        ("people/list", "search", "ΟΔΥΣ"),
+        ("people/list", "search", "παπασ"),
+        ("people/find", "person", "ΟΔΥΣΣΕΥΣ.ΠΑΠΑΣ"),
+    ] {
+        let page = task(&cluster, &root, route, json!({ field: query })).await;
+        let page = page.expect(200).json();
+        assert_eq!(column(&page["items"], "name"), [name], "{query}");
+    }
+}
+
+#[tokio::test]
 async fn an_indexed_search_finds_what_a_scan_finds() {
     let (_cluster, root) = start().await;
     add_user(&root, "ada", &[]).await;
