@@ -59,7 +59,7 @@ export function AppPage() {
     <Page
       title={name || "Application"}
       breadcrumbs={[listCrumb(scope)]}
-      badges={app ? <StateBadge state={app.state} /> : isPlain && <Badge>Plain role</Badge>}
+      badges={app ? <StateBadge {...app} /> : isPlain && <Badge>Plain role</Badge>}
       cli={[{ label: "Show this application", command: scope.command("app show", app ? name : id) }]}
       actions={
         resource.data && (

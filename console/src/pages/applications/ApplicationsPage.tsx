@@ -67,7 +67,7 @@ const COLUMNS: Column<Row>[] = [
     header: "Status",
     from: 900,
     width: "150px",
-    cell: ({ app, role }) => (app ? <StateBadge state={app.state} /> : !role?.is_managed && <Badge>Plain role</Badge>),
+    cell: ({ app, role }) => (app ? <StateBadge {...app} /> : !role?.is_managed && <Badge>Plain role</Badge>),
   },
 ];
 

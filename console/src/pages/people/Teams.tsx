@@ -20,7 +20,7 @@ const COLUMNS: Column<Team>[] = [
   { header: "Team", width: "26%", cell: ({ name }) => <span class="medium">{name}</span> },
   { header: "Granted", cell: (team) => <AccessCell granted={team} /> },
   { header: "Members", from: 900, width: "26%", cell: (team) => <SafeText text={describeMembers(team)} /> },
-  { header: "Status", from: 640, width: "150px", cell: ({ state }) => <StateBadge state={state} /> },
+  { header: "Status", from: 640, width: "150px", cell: (team) => <StateBadge {...team} /> },
 ];
 
 const MEMBER_STATES = {
@@ -95,7 +95,7 @@ export function TeamPage() {
     <Page
       title={name || "Team"}
       breadcrumbs={breadcrumbsTo(scope, "/teams")}
-      badges={team && <StateBadge state={team.state} />}
+      badges={team && <StateBadge {...team} />}
       cli={[{ label: "Show this team", command: scope.command("team show", name) }]}
       actions={
         team && (

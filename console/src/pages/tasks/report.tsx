@@ -172,7 +172,8 @@ const STATES: Record<SetupStatus["state"], [label: string, tone: Tone]> = {
   edited: ["Edited elsewhere", "warning"],
 };
 
-export function StateBadge({ state }: Pick<SetupStatus, "state">) {
+export function StateBadge({ state, objects }: Pick<SetupStatus, "state" | "objects">) {
+  if (state === "complete" && objects?.some((object) => object.state === "unknown")) return <Badge dot>Unknown</Badge>;
   const [label, tone] = STATES[state];
   return (
     <Badge tone={tone} dot>

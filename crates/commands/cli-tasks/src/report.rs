@@ -7,7 +7,9 @@ use conclave_cli_io::{
     output::{Format, escape_invisible, table},
 };
 use conclave_client::{ClientError, Repetition};
-use conclave_proto::tasks::{ListPage, ListRequest, SetupState, SetupStatus, Step, StepOutcome, TaskReport};
+use conclave_proto::tasks::{
+    ListPage, ListRequest, ObjectState, SetupState, SetupStatus, Step, StepOutcome, TaskReport,
+};
 use conclave_types::shell::shell_word;
 use conclave_vault_client::Phrase;
 use serde::{Serialize, de::DeserializeOwned};
@@ -173,6 +175,18 @@ pub(crate) fn properties(rows: &[(&str, Vec<String>)]) -> String {
 /// The word by which the API reports a state.
 pub(crate) fn state_name(state: impl Serialize) -> String {
     json!(state).as_str().unwrap_or_default().to_owned()
+}
+
+/// The state of a setup in a list. Released clients reject a new state, so the API reports `complete` with unknown objects.
+pub(crate) fn listed_state(status: &SetupStatus) -> String {
+    let has_unknown_object = status
+        .objects
+        .iter()
+        .any(|object| object.state == ObjectState::Unknown);
+    match status.state {
+        SetupState::Complete if has_unknown_object => state_name(ObjectState::Unknown),
+        state => state_name(state),
+    }
 }
 
 /// The objects of a setup, and what to do unless it is complete. `finish` and `remove` are the commands for that.

@@ -96,3 +96,26 @@ async fn a_team_shows_that_its_mount_was_upgraded_or_moved() {
     fixture.run("team change a --mount old --revoke data/").await;
     assert_eq!(state().await, "complete");
 }
+
+#[tokio::test]
+async fn a_list_reports_that_mounts_could_not_be_checked() {
+    let fixture = Fixture::start().await;
+    fixture.run("team create a --read shared/").await;
+    fixture.run("app create job --read shared/ --approle").await;
+    let rules = ["sys/policies/acl/*", "identity/*", "auth/approle/*"]
+        .map(|path| format!(r#"path "{path}" {{ capabilities = ["read", "list"] }}"#));
+    let reader = fixture.token_with_policy("reader", &rules.join("\n")).await;
+    for noun in ["team", "app"] {
+        let command = format!("{noun} list");
+        assert_contains(&fixture.run(&command).await, "  complete");
+        assert_contains(&fixture.run_as(&reader, &command, 0).await, "  unknown");
+        // Released clients know no other state.
+        let page = fixture.task(&reader, &format!("{noun}s/list"), &json!({})).await;
+        let page = page.expect(200).json();
+        assert_eq!(page["items"][0]["state"], "complete");
+        assert_eq!(
+            page["items"][0]["objects"],
+            json!([{"kind": "mount", "path": "sys/mounts/secret", "state": "unknown"}])
+        );
+    }
+}

@@ -85,8 +85,17 @@ pub(crate) async fn list<S: DeserializeOwned, T>(
         if let (Some(mounts), Some(rules)) = (&mounts, &rules) {
             let (access, grants) = access_of(&settings);
             compare_mounts(&mut status, mounts, &permissions, access, grants, rules);
-            status.objects.clear();
+        } else if status.state == SetupState::Complete {
+            add_object(
+                &mut status,
+                "mount",
+                "sys/mounts".to_owned(),
+                ObjectState::Unknown,
+            );
         }
+        status
+            .objects
+            .retain(|object| object.state == ObjectState::Unknown);
         page.items.push(to_item(name, settings, status));
     }
     Ok(page)
@@ -128,7 +137,7 @@ pub(crate) async fn show<S: DeserializeOwned>(
     Ok((settings, status, policy.rules))
 }
 
-/// The status in a list. Its state reflects the setup's objects, but it does not name them.
+/// The status in a list. Its state reflects the setup's objects.
 async fn listed_status(api: &Api, policy: &StoredPolicy) -> Result<SetupStatus, TaskError> {
     let mut status = policy_status(policy);
     match add_owned_objects(api, &mut status, policy).await {
@@ -136,7 +145,6 @@ async fn listed_status(api: &Api, policy: &StoredPolicy) -> Result<SetupStatus, 
         Err(error) if error.code == ErrorCode::InvalidRequest => status.state = SetupState::Edited,
         result => result?,
     }
-    status.objects.clear();
     Ok(status)
 }
 

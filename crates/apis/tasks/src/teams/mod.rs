@@ -53,7 +53,9 @@ pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<Team>, Task
             .provider_groups
             .iter()
             .any(|group| groups::provider(&mounts, group).is_none());
-        if lacks_provider && !permissions.has_denial() && status.state == SetupState::Complete {
+        if lacks_provider && permissions.has_denial() {
+            status::add_object(status, "auth method", "sys/auth".to_owned(), ObjectState::Unknown);
+        } else if lacks_provider && status.state == SetupState::Complete {
             status.state = SetupState::Incomplete;
         }
     }

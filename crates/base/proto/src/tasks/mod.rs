@@ -250,7 +250,7 @@ pub struct SetupStatus {
     pub state: SetupState,
     /// Changes with every change. Pass it back, so that a change fails if another one came in between.
     pub revision: String,
-    /// Its objects. Only `show` fills this in; the state in a list is that of the policy alone.
+    /// Its objects. A list has only those that are [`ObjectState::Unknown`], which `state` does not cover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<ObjectStatus>,
 }

@@ -9,7 +9,7 @@ use crate::{
     input_files::read_secret,
     people::roles,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
-    report::{list_all, print_result, properties, query, run_task, state_name, status_text},
+    report::{list_all, listed_state, print_result, properties, query, run_task, status_text},
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::{
@@ -438,7 +438,7 @@ async fn list(session: &VaultSession, format: Format) -> Result<(), CliError> {
             names
                 .describe_all(&app.settings.access, &app.settings.grants)
                 .join(", "),
-            state_name(app.status.state),
+            listed_state(&app.status),
         ]
     };
     let rows: Vec<[String; 4]> = apps.iter().map(row).collect();

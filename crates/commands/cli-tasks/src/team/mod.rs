@@ -6,7 +6,7 @@ use crate::{
     access::{AccessArgs, AccessChange, PrefixNames, Repair},
     effective,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
-    report::{list_all, print_result, properties, query, run_task, state_name, status_text},
+    report::{list_all, listed_state, print_result, properties, query, run_task, state_name, status_text},
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
@@ -341,7 +341,7 @@ fn row(team: &teams::Team, names: &PrefixNames) -> [String; 5] {
             .join(", "),
         describe_groups(&team.settings.groups()).join(", "),
         team.settings.users.len().to_string(),
-        state_name(team.status.state),
+        listed_state(&team.status),
     ]
 }
 
