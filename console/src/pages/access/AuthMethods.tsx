@@ -4,7 +4,7 @@ import { Plus, Settings2, SlidersHorizontal, Trash2 } from "lucide";
 import { ofKind } from "../../api/kinds";
 import { authTraits, loadMounts, type Mount, useMounts } from "../../api/mounts";
 import { useSession } from "../../api/session";
-import { loadItems } from "../../api/tasks";
+import { loadItems, task } from "../../api/tasks";
 import {
   Async,
   Banner,
@@ -110,6 +110,15 @@ export function AuthMethods() {
   );
 }
 
+/** Blocks the former login names of offboarded people at a new method. Returns the warnings. */
+async function blockOffboarded(type: string, namespace: string, path: string): Promise<string[]> {
+  if (!["oidc", "jwt", "ldap", "github"].includes(type)) return [];
+  return task<{ warnings: string[] }>("sso/block-offboarded", namespace, { auth_path: path }).then(
+    (report) => report.warnings,
+    (error: Error) => [`offboarded people may be able to log in with it: ${error.message}`],
+  );
+}
+
 function EnableDialog() {
   const scope = useScope();
   const pathOf = ({ path, type }: Settings) => trimSlashes(String(path || type));
@@ -121,8 +130,10 @@ function EnableDialog() {
       body: { type, description, config },
       namespace: scope.namespace,
     });
+    const warnings = await blockOffboarded(String(type), scope.namespace, path);
     await loadMounts();
     toast(`Enabled the auth method ${path}.`);
+    for (const warning of warnings) toast(`Warning: ${warning}.`, "danger");
     const form = ofKind(METHODS, String(type))?.config?.required && "config";
     navigate(scope.href("/auth", { mount: `auth/${path}/`, form }), { replace: true });
   }

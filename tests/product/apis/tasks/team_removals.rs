@@ -208,6 +208,40 @@ async fn offboarded_people_stay_locked_out_of_a_new_setup() {
     );
 }
 
+#[tokio::test]
+async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
+    let fixture = Fixture::start().await;
+    let (issuer, root) = (Issuer::set_up(&fixture).await, &fixture.root);
+    issuer.log_in(&fixture, "ada", &[]).await;
+    fixture.run("user offboard ada@example.org --yes").await;
+    fixture.run("sso delete --yes").await;
+    let log_in = async |mount: &str, subject: &str| {
+        let config = json!({"jwks_url": format!("{}/keys", issuer.url()), "jwt_supported_algs": ["ES256"]});
+        assert!(root.post(&format!("auth/{mount}/config"), config).await.status < 300);
+        let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": subject});
+        assert!(root.post(&format!("auth/{mount}/role/staff"), role).await.status < 300);
+        let body = json!({"role": "staff", "jwt": issuer.sign(json!({"sub": subject}))});
+        fixture.log_in(mount, body).await.is_some()
+    };
+    assert_contains(
+        &fixture.run("auth create jwt").await,
+        "are blocked: ada@example.org",
+    );
+    assert!(!log_in("jwt", "id-ada").await);
+    assert!(log_in("jwt", "id-bob").await);
+
+    // Vault's route blocks nobody, and the task then takes no login from its entity.
+    root.post("sys/auth/plain", json!({"type": "jwt"}))
+        .await
+        .expect(204);
+    assert!(log_in("plain", "id-ada").await);
+    let report = fixture
+        .task(root, "sso/block-offboarded", &json!({"auth_path": "plain"}))
+        .await;
+    assert_contains(&report.expect(200).json().to_string(), "is in use at auth/plain/");
+    assert!(log_in("plain", "id-ada").await);
+}
+
 async fn edits_block_no_removal(fixture: &Fixture, issuer: &Issuer) {
     let root = &fixture.root;
     let (bob, eve) = (

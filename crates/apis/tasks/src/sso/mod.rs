@@ -7,6 +7,7 @@ pub(crate) mod offboarded;
 mod settings;
 mod test_login;
 
+pub use offboarded::block_offboarded;
 pub use test_login::test;
 
 use crate::{

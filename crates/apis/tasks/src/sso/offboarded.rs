@@ -1,4 +1,4 @@
-//! Blocks the login names of offboarded people when single sign-on is deleted and set up again.
+//! Blocks the login names of offboarded people when an auth method is deleted and created again.
 //!
 //! A first login at the new auth method would create an enabled entity. So each disabled entity gets its former login there.
 //! The provider may be another one, at which that name is a stranger's. That must gain nothing, so enabled entities get none.
@@ -11,9 +11,10 @@ use crate::{
 use conclave_proto::tasks::{
     TaskReport,
     people::{Person, SearchRequest},
+    sso::BlockOffboardedRequest,
 };
 use futures::{FutureExt, future::BoxFuture};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Names the offboarded people who have a login at an auth method that is about to be deleted.
 pub(crate) fn deletion_warning<'a>(api: &'a Api, auth_path: &str) -> BoxFuture<'a, Option<String>> {
@@ -32,6 +33,32 @@ pub(crate) fn deletion_warning<'a>(api: &'a Api, auth_path: &str) -> BoxFuture<'
                  accounts at the provider"
             )
         })
+    }
+    .boxed()
+}
+
+/// `sso/block-offboarded`: locks them out of an auth method that no setup created.
+pub fn block_offboarded(
+    api: Api,
+    request: BlockOffboardedRequest,
+) -> BoxFuture<'static, Result<TaskReport, TaskError>> {
+    async move {
+        let mut permissions = Permissions::default();
+        let mounts = AuthMounts::read(&api, &mut permissions).await?;
+        permissions.check(&api).await?;
+        let path = request.auth_path.trim_matches('/');
+        let missing = || {
+            TaskError::not_found(format!(
+                "there is no OIDC, JWT, LDAP or GitHub auth method at auth/{path}/"
+            ))
+        };
+        let mount = mounts
+            .get(path)
+            .filter(|mount| mount.takes_jwts() || matches!(mount.kind.as_str(), "ldap" | "github"));
+        let mount = mount.ok_or_else(missing)?;
+        let mut report = TaskReport::default();
+        add_logins(&api, mount, &mut report.warnings).await?;
+        Ok(report)
     }
     .boxed()
 }
@@ -56,11 +83,20 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
     if offboarded.is_empty() {
         return Ok(());
     }
+    let may_have_logins = mount.exists;
     // The plan has only a placeholder for the accessor.
     let mounts = AuthMounts::read(api, &mut Permissions::default()).await?;
     let missing = || TaskError::not_found("the auth method could not be read");
     let mount = mounts.get(&mount.path).ok_or_else(missing)?;
-    let accessor_prefix = format!("auth_{}_", mount.kind);
+    let kinds = match mount.takes_jwts() {
+        true => vec!["jwt", "oidc"],
+        false => vec![mount.kind.as_str()],
+    };
+    let has_same_kind = |accessor: &str| {
+        kinds
+            .iter()
+            .any(|kind| accessor.starts_with(&format!("auth_{kind}_")))
+    };
     let (mut locked_names, mut unknown_names) = (Vec::new(), Vec::new());
     for person in offboarded {
         let logins = &person.logins;
@@ -69,8 +105,18 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
         }
         let former_login = logins
             .iter()
-            .rfind(|login| login.mount.is_empty() && login.accessor.starts_with(&accessor_prefix));
+            .rfind(|login| login.mount.is_empty() && has_same_kind(&login.accessor));
         if let Some(login) = former_login {
+            // Writing an alias that exists would take it from its entity, which may be a stranger's.
+            if may_have_logins && let Some(owner) = owner_of_login(api, mount, &login.name).await? {
+                if owner["disabled"] != true {
+                    warnings.push(format!(
+                        "{} is offboarded, but their former login name is in use at auth/{}/. If that is the same person, offboard {} too",
+                        person.name, mount.path, owner["id"].as_str().unwrap_or_default()
+                    ));
+                }
+                continue;
+            }
             let alias =
                 json!({ "name": login.name, "mount_accessor": mount.accessor, "canonical_id": person.id });
             api.write("identity/entity-alias", &alias).await?;
@@ -93,6 +139,13 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
         ));
     }
     Ok(())
+}
+
+/// The entity that has this login.
+async fn owner_of_login(api: &Api, mount: &AuthMount, name: &str) -> Result<Option<Value>, TaskError> {
+    let alias = json!({ "alias_name": name, "alias_mount_accessor": mount.accessor });
+    let entity = api.write("identity/lookup/entity", &alias).await?.data()?;
+    Ok(entity)
 }
 
 async fn disabled_people(api: &Api) -> Result<Vec<Person>, TaskError> {

@@ -98,6 +98,14 @@ pub struct SsoRemoveRequest {
     pub dry_run: bool,
 }
 
+/// The request of `sso/block-offboarded`, whose response is a [`TaskReport`] with only warnings.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct BlockOffboardedRequest {
+    /// The path below `auth/` of an OIDC, JWT, LDAP or GitHub auth method.
+    pub auth_path: String,
+}
+
 /// The request of `sso/test`. The client completes an ordinary OIDC or LDAP login, and hands over its token, which is then revoked.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

@@ -293,6 +293,12 @@ async fn create(
         body["description"] = description.as_str().into();
     }
     session.send(VaultRequest::write(&path.route(), &body)).await?;
+    if matches!(
+        AuthKind::parse(kind),
+        Some(AuthKind::Oidc | AuthKind::Jwt | AuthKind::Ldap | AuthKind::Github)
+    ) {
+        conclave_cli_tasks::block_offboarded(session, &path.to_string()).await;
+    }
     settings.check_stored(session, path).await?;
     format.print(&json!({"path": path.to_string(), "type": kind}), || {
         let next_path = match AuthKind::parse(kind).map(|kind| (kind, kind.traits().provider_config)) {

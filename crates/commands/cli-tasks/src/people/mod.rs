@@ -7,7 +7,7 @@
 //! | `links` | `user link` and `unlink` |
 //! | `names` | finds the userpass user that a name means |
 //! | `offboard` | `user offboard` |
-//! | `offboarded` | names the offboarded people of an auth method before its deletion |
+//! | `offboarded` | names the offboarded people of an auth method before its deletion, and blocks them at a new one |
 //! | `roles` | the live view of applications, for `conclave app` |
 //! | `views` | the list and details of people |
 
@@ -21,7 +21,7 @@ pub(crate) mod roles;
 mod views;
 
 pub(crate) use names::find_people;
-pub use offboarded::offboarded_warning;
+pub use offboarded::{block_offboarded, offboarded_warning};
 
 use crate::removal::OnAbsent;
 use clap::{Args, Subcommand};

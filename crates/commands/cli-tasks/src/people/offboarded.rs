@@ -1,8 +1,12 @@
-//! Names the offboarded people of an auth method before its deletion. A new auth method does not know their logins.
+//! Names the offboarded people of an auth method before its deletion, and blocks their login names at a new one.
 
 use crate::report::query;
 use conclave_cli_connection::vault::VaultSession;
-use conclave_proto::tasks::people::{Person, SearchPage, SearchRequest};
+use conclave_proto::tasks::{
+    TaskReport,
+    people::{Person, SearchPage, SearchRequest},
+    sso::BlockOffboardedRequest,
+};
 
 /// The sentence for the confirmation. `mount` is a path such as `auth/github/`. `None` if no offboarded person has a login there.
 pub async fn offboarded_warning(session: &VaultSession, mount: &str) -> Option<String> {
@@ -39,4 +43,21 @@ pub async fn offboarded_warning(session: &VaultSession, mount: &str) -> Option<S
             names.join(", ")
         )
     })
+}
+
+/// Blocks their former login names at a new auth method, such as `auth/github/`. That exists by then, so a failure is a warning.
+pub async fn block_offboarded(session: &VaultSession, mount: &str) {
+    let request = BlockOffboardedRequest {
+        auth_path: mount.strip_prefix("auth/").unwrap_or(mount).to_owned(),
+    };
+    match query::<TaskReport>(session, "sso/block-offboarded", &request).await {
+        Ok(report) => {
+            for warning in &report.warnings {
+                session.warn(warning);
+            }
+        }
+        Err(error) => session.warn(&format!(
+            "people who were offboarded at an earlier auth method may be able to log in at {mount}: {error}"
+        )),
+    }
 }
