@@ -222,12 +222,12 @@ impl TestNode {
     }
 
     /// The response's status and body.
-    async fn get(&self, path: &str) -> (u16, Value) {
+    pub(super) async fn get(&self, path: &str) -> (u16, Value) {
         let response = self.client(TIMEOUT).get(&format!("/v1/{path}")).await.unwrap();
         (response.status.as_u16(), response.read().unwrap())
     }
 
-    async fn post(&self, path: &str, body: Value) -> bool {
+    pub(super) async fn post(&self, path: &str, body: Value) -> bool {
         let response = self.client(TIMEOUT).post(&format!("/v1/{path}"), &body).await;
         response.is_ok_and(|response| response.status.is_success())
     }

@@ -27,6 +27,8 @@ mod calendar;
 mod certificate_tests;
 mod client_revocations;
 mod config_source;
+#[cfg(test)]
+mod identity_tests;
 mod metrics_listener;
 mod open_files;
 mod reload;

@@ -22,6 +22,14 @@ pub fn alias_cleanup_hook(operations: Arc<Operations>) -> Box<AuthCleanUpHook> {
     })
 }
 
+/// Whether the entity has an alias to remove. A disabled entity keeps one from a provider: the account outlives the mount,
+/// and a later auth method must block its name.
+fn has_obsolete_alias(entity: &Entity, accessor: &str) -> bool {
+    let prefixes = ["auth_oidc_", "auth_jwt_", "auth_ldap_", "auth_github_"];
+    let is_kept = entity.is_disabled && prefixes.iter().any(|prefix| accessor.starts_with(prefix));
+    !is_kept && entity.alias(accessor).is_some()
+}
+
 /// Removes a mount's aliases. The entities remain, because they may have aliases at other mounts.
 async fn remove_aliases(
     operations: Arc<Operations>,
@@ -33,7 +41,7 @@ async fn remove_aliases(
     loop {
         let (deadline, mount_accessor) = (Instant::now() + PAGE_TIMEOUT, accessor.clone());
         let called_by_it = move |path: &str, entity: Arc<Entity>| {
-            let is_called = entity.alias(&mount_accessor).is_some();
+            let is_called = has_obsolete_alias(&entity, &mount_accessor);
             is_called.then(|| (path.to_owned(), entity.id.clone()))
         };
         let page = operations
@@ -56,6 +64,9 @@ async fn remove_aliases(
                 let Some(entity) = find_in_draft(draft, &home, EntityKey::Id(id))? else {
                     continue;
                 };
+                if !has_obsolete_alias(&entity, &accessor) {
+                    continue;
+                }
                 let mut updated_entity = Entity::clone(&entity);
                 updated_entity
                     .aliases
