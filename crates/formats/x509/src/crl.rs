@@ -23,6 +23,11 @@ const PUBLISHER: &[u8] = &[
     0x2a, 0x86, 0x48, 0x86, 0xf7, 0x14, 0x01, 0xbe, 0x40, 0x93, 0x7a, 0x82, 0xd8, 0x3f, 0x83, 0xbc, 0x08,
     0x82, 0xeb, 0x08, 0x81, 0x93, 0x6f, 0x82, 0xd2, 0x7a, 0x87, 0xc0, 0x8c, 0x25, 0x8a, 0x8a, 0x5b,
 ];
+/// [`PUBLISHER`] with the further arc 1.
+const REVOKED_ROOTS: &[u8] = &[
+    0x2a, 0x86, 0x48, 0x86, 0xf7, 0x14, 0x01, 0xbe, 0x40, 0x93, 0x7a, 0x82, 0xd8, 0x3f, 0x83, 0xbc, 0x08,
+    0x82, 0xeb, 0x08, 0x81, 0x93, 0x6f, 0x82, 0xd2, 0x7a, 0x87, 0xc0, 0x8c, 0x25, 0x8a, 0x8a, 0x5b, 0x01,
+];
 
 /// The entries of a new CRL, already encoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +86,16 @@ impl CrlTemplate {
     /// The private extension for [`Crl::publisher`]. Verifiers ignore it.
     pub fn publisher_extension(publisher: &[u8]) -> Extension {
         Extension::new(PUBLISHER, false, der::encode(der::OCTET_STRING, &[publisher]))
+    }
+
+    /// The private extension for [`Crl::revoked_roots`]. Verifiers ignore it.
+    pub fn revoked_roots_extension(serial_numbers: &[SerialNumber]) -> Extension {
+        let integers: Vec<u8> = serial_numbers
+            .iter()
+            .copied()
+            .flat_map(SerialNumber::to_der)
+            .collect();
+        Extension::new(REVOKED_ROOTS, false, der::sequence(&[&integers]))
     }
 
     pub fn prepare(
@@ -168,6 +183,8 @@ pub struct Crl {
     pub authority_key_id: Option<Vec<u8>>,
     /// Tells apart the mounts that have the same CA.
     pub publisher: Option<Vec<u8>>,
+    /// The issuer's own self-signed certificates that are revoked. An entry for the signer would invalidate the CRL.
+    pub revoked_roots: Vec<SerialNumber>,
     /// Whether it covers only some kinds of certificates or reasons.
     pub is_partial: bool,
     /// Whether it can list the certificates of other CAs.
@@ -240,6 +257,10 @@ impl Crl {
             publisher: find(&extensions, PUBLISHER)
                 .map(|value| der::only(value, der::OCTET_STRING).map(<[u8]>::to_vec))
                 .transpose()?,
+            revoked_roots: match find(&extensions, REVOKED_ROOTS) {
+                Some(value) => Reader::of_sequence(value)?.all(SerialNumber::read)?,
+                None => Vec::new(),
+            },
             is_indirect: scope.contains(&der::primitive(4)),
             issuer,
             number: number.map(|(_, low_bits)| low_bits),

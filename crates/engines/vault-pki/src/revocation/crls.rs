@@ -117,6 +117,14 @@ impl CrlPlan {
 
     async fn sign(&self, scope: Scope<'_>, draft: ListDraft) -> Result<SignedList, VaultError> {
         let this_update = ms_to_seconds(draft.now_ms);
+        let mut extensions = vec![CrlTemplate::publisher_extension(&publisher::tag(scope.mount))];
+        let revoked_roots: Vec<SerialNumber> = lists::equivalents(&self.signer)
+            .filter(|issuer| issuer.revoked_ms.is_some() && issuer.certificate.is_self_signed())
+            .map(|issuer| issuer.certificate.serial_number)
+            .collect();
+        if !revoked_roots.is_empty() {
+            extensions.push(CrlTemplate::revoked_roots_extension(&revoked_roots));
+        }
         let template = CrlTemplate {
             // OpenSSL ignores a delta whose number is not above its base's.
             number: self.base.map_or(draft.number, |base| base.number + 1),
@@ -125,7 +133,7 @@ impl CrlPlan {
             next_update: this_update + self.config.expiry_s(),
             delta_base: self.base.map(|base| base.number),
             delta_urls: self.delta_urls(),
-            extensions: vec![CrlTemplate::publisher_extension(&publisher::tag(scope.mount))],
+            extensions,
         };
         let (next_update, signer) = (template.next_update, self.signer.clone());
         let revocations = if self.config.disable {

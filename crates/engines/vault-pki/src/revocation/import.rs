@@ -6,7 +6,7 @@ use super::{
     history::{self, History},
     lists,
     publisher::Publisher,
-    revoke::{KnownCertificate, last_expiry_ms},
+    revoke::{KnownCertificate, last_expiry_ms, revoke_named_issuer},
     run_blocking,
 };
 use crate::{
@@ -167,6 +167,10 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let is_withheld = snapshot.is_withheld(&spec)?;
     let publisher = Publisher::of(&crl, &spec.name, scope, &snapshot).await?;
     drop(snapshot);
+    // This precedes the import, which ends the doubt. Another mount's retirement of a shared root does not apply here.
+    if publisher == Publisher::NoOtherMount {
+        warnings.extend(revoke_roots(scope, &issuer, &crl).await?);
+    }
     let can_settle = publisher == Publisher::NoOtherMount && !history::precedes_import(&crl, &issuer);
     let accepted_number = number.filter(|_| !is_withheld || can_settle);
     let mut import = store
@@ -200,6 +204,26 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     data["is_foreign"] = json!(!can_settle);
     data["issuer_id"] = json!(issuer.id);
     Ok(envelope::ok_with_warnings(&call.caller, &data, &warnings))
+}
+
+/// Revokes the roots that a CRL of `issuer` reports as revoked. Returns a warning for each new revocation.
+async fn revoke_roots(scope: Scope<'_>, issuer: &Issuer, crl: &Crl) -> Result<Vec<String>, VaultError> {
+    let roots: Vec<Issuer> = lists::equivalents(issuer)
+        .filter(|root| {
+            crl.revoked_roots.contains(&root.certificate.serial_number) && root.certificate.is_self_signed()
+        })
+        .collect();
+    let mut warnings = Vec::new();
+    for root in roots {
+        revoke_named_issuer(scope, &root.id).await?;
+        if root.revoked_ms.is_none() {
+            warnings.push(format!(
+                "The root {} was revoked after the backup, so it is revoked again.",
+                root.certificate.subject
+            ));
+        }
+    }
+    Ok(warnings)
 }
 
 /// The issuer that signed a CRL, that CRL, and its revocations.

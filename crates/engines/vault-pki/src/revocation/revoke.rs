@@ -352,11 +352,23 @@ async fn publication_warning(
     }
 }
 
-/// Both steps are idempotent, so repeating an interrupted request completes it.
 async fn revoke_issuer(call: Call) -> Result<ApiResponse, VaultError> {
-    let scope = Scope::of(&call);
-    let (issuer, warnings) = mark_revoked(scope, issuer_in_path(&call.address).unwrap_or_default()).await?;
-    // A root is its own parent. Its revocation is on no CRL, but outlives the issuer.
+    let reference = issuer_in_path(&call.address).unwrap_or_default();
+    let (issuer, warnings) = revoke_named_issuer(Scope::of(&call), reference).await?;
+    Ok(envelope::ok_with_warnings(
+        &call.caller,
+        &issuer_view(&issuer),
+        &warnings,
+    ))
+}
+
+/// Revokes an issuer, and returns it with warnings. Both steps are idempotent, so repeating an interrupted request completes it.
+pub(super) async fn revoke_named_issuer(
+    scope: Scope<'_>,
+    reference: &str,
+) -> Result<(Issuer, Vec<String>), VaultError> {
+    let (issuer, warnings) = mark_revoked(scope, reference).await?;
+    // A root is its own parent. Its revocation is no entry of a CRL, but outlives the issuer.
     if let Some(parent) = issuer_of(&issuer.authority, &issuer.certificate).await? {
         let revocation = Revocation {
             revoked_ms: issuer.revoked_ms.unwrap_or_default(),
@@ -370,9 +382,5 @@ async fn revoke_issuer(call: Call) -> Result<ApiResponse, VaultError> {
         let store = scope.certificates();
         store.revoke(scope.caller, revocation, Batch::default()).await?;
     }
-    Ok(envelope::ok_with_warnings(
-        &call.caller,
-        &issuer_view(&issuer),
-        &warnings,
-    ))
+    Ok((issuer, warnings))
 }

@@ -57,6 +57,29 @@ async fn a_restore_does_not_return_a_revoked_root_to_a_trust_store() {
 }
 
 #[tokio::test]
+async fn settling_revokes_a_root_that_was_revoked_after_the_backup() {
+    let mut fixture = Fixture::with_ca().await;
+    fixture.run("pki chain --mount pki-root --root --output root.pem");
+    fixture.run("backup --output saved");
+    fixture.run("pki crl --output last.crl");
+    fixture.run("pki revoke root.pem --mount pki-root --yes");
+    fixture.run("pki crl --mount pki-root --output last-root.crl");
+
+    fixture.cluster.kill(0).await;
+    fs::remove_dir_all(&fixture.cluster.node(0).data_dir).expect("the disk is wiped");
+    fixture.run(&format!(
+        "restore saved --config {}",
+        fixture.cluster.node(0).config.display()
+    ));
+    fixture.cluster.restart(0).await;
+    assert_contains(
+        &fixture.run("pki revocation settle last.crl last-root.crl"),
+        "is revoked again",
+    );
+    fixture.fail("pki chain --mount pki-root --root", 5, "the CA is revoked");
+}
+
+#[tokio::test]
 async fn one_command_settles_every_issuer_of_every_mount() {
     let mut fixture = Fixture::with_ca().await;
     let old = fixture.issue(None, "old.example.com --output old");
