@@ -67,7 +67,7 @@ mod versions;
 pub use conclave_audit_retention::ExpiryAction;
 pub use devices::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices};
 pub use import::{
-    Base64Value, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
+    Base64Value, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState, UNDELETING,
 };
 pub use standbys::{Standby, Standbys};
 pub use versions::{ClusterVersions, MemberVersion};

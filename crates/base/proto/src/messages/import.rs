@@ -61,6 +61,10 @@ pub struct ImportVersion<V> {
     pub on_end: ExpiryAction,
 }
 
+/// The `description` of a recoverable version without a value, which announces that the importer undeletes it at the
+/// source next. The cluster marks that version until the next request, and rejects one in which it is readable.
+pub const UNDELETING: &str = "undeleting";
+
 /// A secret's metadata and version settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -119,7 +123,7 @@ pub struct SecretImported {
     /// The versions that the cluster lacks, in the order in which it needs their values.
     pub missing: Vec<u32>,
     /// Existing versions that could not be fully compared. Send the values of those that are readable at the
-    /// source.
+    /// source. A version that is also in `missing` has the mark of [`UNDELETING`].
     pub unsure: Vec<u32>,
     /// The versions that were copied without a value, because they are unreadable at the source.
     pub only_numbers: Vec<u32>,

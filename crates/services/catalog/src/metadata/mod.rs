@@ -38,7 +38,8 @@ pub struct SecretMetadata {
     /// When a caller last changed the metadata or the name, in state time milliseconds; 0 if never. New
     /// versions do not change it.
     pub changed_ms: u64,
-    /// Identifies the metadata as it was imported, so that a repeated import can detect local changes.
+    /// Identifies the metadata as it was imported, so that a repeated import can detect local changes. A suffix
+    /// marks a version that the import undeletes at the source.
     pub imported: String,
     /// The products that were added as owners through Scaleway's API. Informational: it grants nothing.
     pub used_by: Vec<String>,

@@ -7,7 +7,7 @@
 //! Invariant: a value that was destroyed at the source is only soft-deleted here. Otherwise, emptying the old
 //! server after a migration would lose the last copy.
 
-use super::{ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
+use super::{ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, undeletion::UndeletionMark};
 use crate::operations::change::USER_DELETION;
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
 use conclave_cluster::{
@@ -23,7 +23,9 @@ use std::collections::BTreeMap;
 pub(super) struct LocalSecret {
     pub(super) secret: SecretId,
     pub(super) revision: u64,
+    /// Its metadata, without the mark.
     pub(super) metadata: SecretMetadata,
+    pub(super) undeletion_mark: Option<UndeletionMark>,
     pub(super) settings: SecretSettings,
     pub(super) active: Option<Version>,
     /// All version numbers that it ever used.
@@ -48,7 +50,8 @@ pub(super) struct Comparison {
     pub(super) missing: Vec<Version>,
     /// For an unversioned source: its value has changed or has not been imported yet.
     pub(super) is_another: bool,
-    /// Versions that exist locally, but cannot be compared until their values are sent.
+    /// Versions that exist locally, but cannot be compared until their values are sent. In a conflict, also the
+    /// missing version that is marked as undeleted.
     pub(super) unsure: Vec<Version>,
     /// Versions to mark as imported because their values match, or whose description changed at the source.
     pub(super) versions_to_mark: Vec<Version>,
@@ -154,6 +157,14 @@ impl Comparison {
     ) {
         if !local.used_numbers.contains(number) {
             self.missing.push(number);
+            let is_marked = local.undeletion_mark == Some(UndeletionMark::new(number, source));
+            if is_marked && source.state == ImportedState::Enabled {
+                self.unsure.push(number);
+                self.add_conflict(format!(
+                    "version {number} was deleted at the source, and an interrupted import may have left it readable \
+                     there; delete it there, or repeat the import with --undelete DIR"
+                ));
+            }
             return;
         }
         let local_version = local.versions.get(&number);
@@ -471,6 +482,7 @@ mod tests {
             secret: SecretId([1; 16]),
             revision: 1,
             metadata: SecretMetadata::default(),
+            undeletion_mark: None,
             settings: SecretSettings::default(),
             active: Version::new(active),
             used_numbers,

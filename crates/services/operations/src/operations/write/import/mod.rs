@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `compare` | finds missing versions, changes at the source and local changes |
 //! | `steps` | builds the command that applies the result |
+//! | `undeletion` | marks the version that the importer undeletes at the source |
 //! | `prune` | deletes a secret that no longer exists at the source |
 //!
 //! Invariants: local changes are never overwritten, and a secret with any conflict is not written at all. The
@@ -15,6 +16,7 @@
 mod compare;
 mod prune;
 mod steps;
+mod undeletion;
 
 pub use prune::{PruneMethod, PruneVerdict};
 
@@ -27,7 +29,7 @@ use compare::{Comparison, LocalSecret, LocalVersion};
 use conclave_audit::Subject;
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
 use conclave_cluster::{
-    apply::FETCH,
+    apply::{CLUSTER_SETTINGS, FETCH},
     command::{MetadataRead, Operation, Outcome, Precondition, StepRejection, StepResult},
     model::{Action, EndAction, NameKey, NumberRanges, SecretSettings, ValueDigest, Version},
 };
@@ -38,6 +40,7 @@ use std::{
 };
 use steps::ImportPlan;
 use tokio::time::Instant;
+use undeletion::UndeletionMark;
 
 /// A secret as the source server has it.
 pub struct ImportedSecret {
@@ -105,7 +108,7 @@ pub struct ImportProgress {
     /// Versions that do not exist locally, in the order in which to send their values.
     pub missing: Vec<Version>,
     /// Local versions that are not fully compared yet. Send the values of those that are readable at the
-    /// source.
+    /// source. A version that is also in `missing` is marked as undeleted at the source.
     pub unsure: Vec<Version>,
     /// Versions of which only the number was imported, because they are unreadable at the source.
     pub only_numbers: Vec<Version>,
@@ -241,7 +244,13 @@ impl Operations {
         if !may_compare && has_compared.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let plan = ImportPlan::new(source, secret.as_ref(), &comparison);
+        // An older node would take the mark for a local change.
+        let may_mark = !is_trial
+            && comparison.differences.is_empty()
+            && self.cluster.state_machine_version() >= CLUSTER_SETTINGS;
+        let announcement = UndeletionMark::announced(source, &comparison.missing);
+        let (marked_version, mark) = announcement.filter(|_| may_mark).unzip();
+        let plan = ImportPlan::new(source, secret.as_ref(), &comparison, mark);
         if is_trial || !comparison.differences.is_empty() || plan.is_empty() {
             let is_changed = is_trial && plan.would_change();
             // Comparing values allows guessing them, so the audit entry shows it.
@@ -249,10 +258,12 @@ impl Operations {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
             audit_comparison(&call, name_key).await?;
-            return Ok(Some(ImportProgress {
+            let mut progress = ImportProgress {
                 is_changed,
                 ..comparison.into()
-            }));
+            };
+            progress.unsure.extend(marked_version);
+            return Ok(Some(progress));
         }
         call.detail = Some("imported".to_owned());
         let steps = plan.steps(&call, name, name_key, applied.time_ms)?;
@@ -267,11 +278,13 @@ impl Operations {
         only_numbers.extend(&comparison.only_numbers);
         only_numbers.sort_unstable();
         let missing = comparison.missing.iter().copied();
+        let mut unsure = plan.remaining_versions();
+        unsure.extend(marked_version);
         Ok(Some(ImportProgress {
             missing: missing
                 .filter(|missing| !new_versions.contains(missing))
                 .collect(),
-            unsure: plan.remaining_versions(),
+            unsure,
             differences: Vec::new(),
             only_numbers,
             is_changed,
@@ -310,7 +323,8 @@ impl Operations {
             .await?;
         let metadata =
             call.decrypt_metadata(secret_view.secret, secret_view.metadata.as_ref(), applied.index);
-        let metadata = metadata.await??;
+        let mut metadata = metadata.await??;
+        let undeletion_mark = UndeletionMark::take_from(&mut metadata);
         let mut versions = BTreeMap::new();
         for version in &secret_view.versions {
             let ciphertext = version.metadata.as_ref();
@@ -328,6 +342,7 @@ impl Operations {
             secret: secret_view.secret,
             revision: secret_view.revision,
             metadata,
+            undeletion_mark,
             settings: secret_view.settings,
             active: secret_view.active,
             used_numbers: secret_view.used,

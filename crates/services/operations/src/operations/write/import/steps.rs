@@ -3,6 +3,7 @@
 use super::{
     ImportedSecret, ImportedState, ImportedVersion, ImportedVersions,
     compare::{Comparison, CopiedFields, LocalSecret, UNFINISHED},
+    undeletion::UndeletionMark,
 };
 use crate::operations::{
     OperationError,
@@ -30,6 +31,8 @@ pub(super) struct ImportPlan<'a> {
     state_changes: &'a [(Version, VersionChange)],
     /// Whether this command completes the import.
     completes: bool,
+    /// The secret's mark after this command.
+    undeletion_mark: Option<UndeletionMark>,
 }
 
 /// The most versions that one command creates, and likewise marks and changes. Creating one takes up to two
@@ -43,6 +46,7 @@ impl<'a> ImportPlan<'a> {
         source: &'a ImportedSecret,
         local: Option<&'a LocalSecret>,
         comparison: &'a Comparison,
+        undeletion_mark: Option<UndeletionMark>,
     ) -> Self {
         let versions_to_mark = first_batch(&comparison.versions_to_mark);
         let (versions, has_all_versions) = match &source.versions {
@@ -81,6 +85,7 @@ impl<'a> ImportPlan<'a> {
             versions_to_mark,
             state_changes,
             completes: has_all_versions && state_changes.len() == comparison.state_changes.len(),
+            undeletion_mark,
         }
     }
 
@@ -104,7 +109,11 @@ impl<'a> ImportPlan<'a> {
 
     /// Whether there is nothing to do now.
     pub(super) fn is_empty(&self) -> bool {
-        self.versions.is_empty() && !self.has_other_changes()
+        self.versions.is_empty() && !self.has_other_changes() && !self.changes_mark()
+    }
+
+    fn changes_mark(&self) -> bool {
+        self.undeletion_mark.as_ref() != self.local.and_then(|local| local.undeletion_mark.as_ref())
     }
 
     /// Whether anything changes besides creating versions.
@@ -155,7 +164,7 @@ impl<'a> ImportPlan<'a> {
             .map_or_else(|| SecretId(random_bytes()), |local| local.secret);
         let (old_settings, new_settings) = (self.settings_before(), self.settings_after());
         let interim_settings = self.settings_during(&old_settings, &new_settings);
-        let metadata = self.metadata(now_ms);
+        let metadata = self.marked_metadata(now_ms);
         let seal = |metadata: &SecretMetadata| metadata.seal(&call.keyring, secret);
         let mut metadata = metadata.as_ref().map(seal).transpose()?;
         let mut create = match self.local {
@@ -339,6 +348,18 @@ impl<'a> ImportPlan<'a> {
             on_end: None,
         };
         Ok(Some(call.step_as(Action::Configure, operation)))
+    }
+
+    /// The secret's new metadata with its mark, if either changes.
+    fn marked_metadata(&self, now_ms: u64) -> Option<SecretMetadata> {
+        let mut metadata = match self.metadata(now_ms) {
+            Some(metadata) => metadata,
+            None => self.local.filter(|_| self.changes_mark())?.metadata.clone(),
+        };
+        if let Some(mark) = &self.undeletion_mark {
+            mark.add_to(&mut metadata);
+        }
+        Some(metadata)
     }
 
     /// The secret's new metadata, if it changes.
