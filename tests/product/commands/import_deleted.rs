@@ -16,6 +16,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+const RESTORE_COMMAND: &str = "vault write secret/undelete/a versions=1";
+
 #[tokio::test]
 async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -90,34 +92,129 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
 #[tokio::test]
 async fn a_killed_import_exposes_no_deleted_version_without_its_journal() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let (conclave, source) = (Vault::root(&cluster), MockVault::start().await);
+    let (conclave, mut source) = (Vault::root(&cluster), MockVault::start().await);
+    // The importer has the documented permissions, and is no administrator.
+    let rules = ["data", "metadata", "delete", "undelete", "destroy"]
+        .map(|route| format!(r#"path "secret/{route}/a" {{ capabilities = ["create", "update"] }}"#));
+    conclave.write_policy("importer", &rules.join("\n")).await;
+    let (importer, _) = conclave.create_token(json!({"policies": ["importer"]})).await;
+    source.conclave_token = Some(importer.token().to_owned());
     let [lost, new] = ["lost", "new"].map(|name| cluster.path().join(name).display().to_string());
-    let import = async |more: &[&str]| -> Output {
-        let output = source.import(&cluster, more).output().await;
-        output.expect("it runs")
-    };
     source
         .kill_import_while_undeleted(&cluster, &["--undelete", &lost])
         .await;
 
-    for more in [&[][..], &["--dry-run"], &["--to", "other"]] {
-        let output = import(more).await;
+    for more in [&[][..], &["--dry-run"]] {
+        let output = source.import(&cluster, more).output().await.expect("it runs");
         assert_eq!(output.status.code(), Some(5), "{output:?}");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(stderr.contains("--undelete DIR"), "{output:?}");
+        let reason = outcome(&output, "a")["reason"].to_string();
+        assert!(reason.contains("--undelete DIR"), "{output:?}");
     }
+    source.succeed(&cluster, &["--undelete", &new, "--dry-run"]).await;
+    assert_eq!(source.state().open, Some(1));
     conclave.get("secret/data/a?version=1").await.expect(404);
 
     // Any directory finishes the clean-up.
-    let output = import(&["--undelete", &new]).await;
-    assert!(output.status.success(), "{output:?}");
+    let report = source.succeed(&cluster, &["--undelete", &new]).await;
+    assert!(report.contains(RESTORE_COMMAND), "{report}");
     assert_eq!(source.state().open, None);
     conclave.get("secret/data/a?version=1").await.expect(404);
     conclave.get("secret/data/a?version=2").await.expect(200);
 
-    // No record is left.
-    let output = import(&[]).await;
-    assert!(output.status.success(), "{output:?}");
+    // No mark is left, so a version that is restored on purpose is copied.
+    source.state().open = Some(1);
+    source.succeed(&cluster, &[]).await;
+    conclave.get("secret/data/a?version=1").await.expect(200);
+}
+
+#[tokio::test]
+async fn a_rejected_undelete_leaves_no_mark() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let journal = cluster.path().join("journal").display().to_string();
+    source.state().may_delete = false;
+    let output = source.import(&cluster, &["--undelete", &journal]).output().await;
+    assert_eq!(output.expect("it runs").status.code(), Some(5));
+
+    source.state().open = Some(1);
+    source.succeed(&cluster, &[]).await;
+    Vault::root(&cluster)
+        .get("secret/data/a?version=1")
+        .await
+        .expect(200);
+}
+
+#[tokio::test]
+async fn an_obsolete_journal_does_not_delete_a_restored_version() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let [old, new] = ["old", "new"].map(|name| cluster.path().join(name).display().to_string());
+    source
+        .kill_import_while_undeleted(&cluster, &["--undelete", &old])
+        .await;
+    source.succeed(&cluster, &["--undelete", &new]).await;
+
+    source.state().open = Some(1);
+    let report = source.succeed(&cluster, &["--undelete", &old]).await;
+    assert!(report.contains("version 1 stays readable"), "{report}");
+    assert_eq!(source.state().open, Some(1));
+    assert_eq!(fs::read_dir(&old).expect("a directory").count(), 0);
+    Vault::root(&cluster)
+        .get("secret/data/a?version=1")
+        .await
+        .expect(200);
+}
+
+#[tokio::test]
+async fn a_journal_does_not_delete_a_version_of_a_recreated_secret() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let journal = cluster.path().join("journal").display().to_string();
+    source
+        .kill_import_while_undeleted(&cluster, &["--undelete", &journal])
+        .await;
+
+    source.state().created_day = 2;
+    source.state().deleted = [3].into();
+    source.state().open = None;
+    let report = source.succeed(&cluster, &["--undelete", &journal]).await;
+    assert!(report.contains("created again"), "{report}");
+    Vault::root(&cluster)
+        .get("secret/data/a?version=1")
+        .await
+        .expect(200);
+}
+
+#[tokio::test]
+async fn a_journal_that_may_be_current_deletes_and_names_the_command_that_restores() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let journal = cluster.path().join("journal").display().to_string();
+    let undelete = ["--undelete", journal.as_str()];
+    source.succeed(&cluster, &undelete).await;
+
+    // That `secret/` has the version says nothing about a later import into another mount.
+    source
+        .kill_import_while_undeleted(&cluster, &["--undelete", &journal, "--to", "other"])
+        .await;
+    let mut files = fs::read_dir(&journal).expect("a directory");
+    let file = files.next().expect("a file").expect("it is listed").path();
+    let report = source.succeed(&cluster, &undelete).await;
+    assert!(report.contains(RESTORE_COMMAND), "{report}");
+    assert_eq!(source.state().open, None);
+
+    // A file of release 0.4 does not name its destination.
+    let store = format!("{}/secret", source.server.url.trim_end_matches('/'));
+    let entry = json!({"store": store, "secret": "a", "versions": [1]});
+    fs::write(file, entry.to_string()).expect("it is written");
+    source.state().open = Some(1);
+    let report = source.succeed(&cluster, &undelete).await;
+    assert!(report.contains(RESTORE_COMMAND), "{report}");
+    assert_eq!(source.state().open, None);
+    Vault::root(&cluster)
+        .get("secret/data/a?version=1")
+        .await
+        .expect(404);
 }
 
 #[tokio::test]
@@ -169,6 +266,8 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
 struct MockVault {
     server: MockProviderServer,
     does: Arc<Mutex<MockState>>,
+    /// The importer's token for Conclave. Without one, it is an administrator.
+    conclave_token: Option<String>,
 }
 
 struct MockState {
@@ -176,6 +275,8 @@ struct MockState {
     deleted: BTreeSet<u32>,
     /// The version that is temporarily undeleted.
     open: Option<u32>,
+    /// The day of the month on which the versions were written.
+    created_day: u8,
     may_delete: bool,
     /// Whether reads of a value hang.
     is_silent: bool,
@@ -198,6 +299,7 @@ impl MockVault {
         let does = Arc::new(Mutex::new(MockState {
             deleted: [1, 3].into(),
             open: None,
+            created_day: 1,
             may_delete: true,
             is_silent: false,
             fails_while_open: false,
@@ -217,6 +319,7 @@ impl MockVault {
         Self {
             server: server.await,
             does,
+            conclave_token: None,
         }
     }
 
@@ -240,8 +343,22 @@ impl MockVault {
         assert_eq!(self.state().open, Some(1));
     }
 
+    /// Runs an import that must succeed, and returns its report.
+    async fn succeed(&self, cluster: &TestCluster, more: &[&str]) -> String {
+        let output = self.import(cluster, more).output().await.expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        stdout_text(&output)
+    }
+
     fn import(&self, cluster: &TestCluster, more: &[&str]) -> tokio::process::Command {
-        let mut command: Command = cluster.command();
+        let mut command: Command = match &self.conclave_token {
+            None => cluster.command(),
+            Some(token) => {
+                let mut command = cluster.command_as(None);
+                command.env("CONCLAVE_TOKEN", token);
+                command
+            }
+        };
         command
             .args([
                 "--json",
@@ -275,7 +392,7 @@ impl MockState {
         } else {
             ""
         };
-        let created_time = format!("2026-01-01T00:00:00.{number:03}Z");
+        let created_time = format!("2026-01-{:02}T00:00:00.{number:03}Z", self.created_day);
         json!({"created_time": created_time, "deletion_time": deletion_time, "destroyed": false})
     }
 

@@ -15,14 +15,15 @@ use super::{
     runner::{concurrency_parser, copy_all},
     source_key,
 };
-use crate::{CliError, connection::Connection, output::Format};
+use crate::{
+    CliError,
+    connection::Connection,
+    output::{Format, Stream},
+};
 use clap::Args;
 use conclave_client::{ClientError, KeyedClient};
 use conclave_migration::{
-    copy::{
-        MountUndeletions,
-        one_mount::{MountImport, MountState, StepReport},
-    },
+    copy::one_mount::{MountImport, MountState, StepReport},
     secrets::{
         destination::{DESTINATION_ONLY_NOTE, Destination},
         destroyed::DestroyedVersions,
@@ -32,6 +33,7 @@ use conclave_migration::{
     server::{Server, full_path},
 };
 use futures::{FutureExt, StreamExt};
+use serde_json::json;
 use std::{path::PathBuf, rc::Rc};
 use undelete::UndeleteJournal;
 
@@ -131,26 +133,10 @@ impl Vault {
         let client = self.connection.client()?;
         let mut source = Source::open(server, &self.namespace, &self.mount).await?;
 
-        let mut report = Report::new(format, SERVER, self.dry_run);
-        let mount = self.mount.trim_matches('/');
-        // The journal goes first, so that the source is cleaned up even if the cluster is unavailable.
-        let mut notes = match undeletions {
-            Some(journal) => source.copy_deleted(Rc::new(journal), self.dry_run).await?,
-            None => Vec::new(),
-        };
-        let (address, full_mount) = (&self.address, full_path(&self.namespace, mount));
-        let records = MountUndeletions::start(
-            &mut source,
-            address,
-            &full_mount,
-            &client,
-            self.dry_run,
-            &mut notes,
-        )
-        .await?;
-        for note in notes {
-            report.note(note);
+        if let Some(journal) = undeletions {
+            source.undeletions = Some(Rc::new(journal));
         }
+        let mount = self.mount.trim_matches('/');
         let import = MountImport {
             source: &source,
             client: &client,
@@ -161,27 +147,30 @@ impl Vault {
             is_dry_run: self.dry_run,
             concurrency: self.concurrency,
         };
-        let copy = self.copy_mount(&import, report, format).boxed_local();
-        match records {
-            Some(records) => records.record_during(copy).await,
-            None => copy.await,
+        let run_result = self.copy_mount(&import, format).boxed_local().await;
+        // These notes remain if the import failed before its report.
+        for note in source.take_notes() {
+            format.print_to(Stream::Error, &json!({"note": note}), || note.clone())?;
         }
+        run_result
     }
 
-    async fn copy_mount(
-        &self,
-        import: &MountImport<'_>,
-        mut report: Report,
-        format: Format,
-    ) -> Result<(), CliError> {
+    async fn copy_mount(&self, import: &MountImport<'_>, format: Format) -> Result<(), CliError> {
+        let path = full_path(import.namespace, import.to);
+        let mut destination = Destination::new(import.client.clone(), path, self.dry_run);
+        // The journal goes first, so that the source is cleaned up even if the cluster is unavailable.
+        import
+            .source
+            .finish_undeletions(Some(&destination), self.dry_run)
+            .await?;
+
+        let mut report = Report::new(format, SERVER, self.dry_run);
         let mut step = StepReport::default();
         let preparation = import.prepare(&mut step).await;
         report.append(&mut step)?;
         let preparation = preparation?;
         let mount_state = preparation.mount_state;
 
-        let path = full_path(import.namespace, import.to);
-        let mut destination = Destination::new(import.client.clone(), path, self.dry_run);
         destination.is_missing = mount_state == MountState::Missing;
         let (from, to) = (import.source, &destination);
         let copies = walk::all(from, &to.is_stopped).map(|walk_item| async move {
@@ -208,6 +197,9 @@ impl Vault {
             run_result = result.map_err(CliError::from);
         }
         report.append(&mut step)?;
+        for note in from.take_notes() {
+            report.note(note);
+        }
         if report.has_versions_without_values() {
             report.note(DELETED_VALUES_NOTE);
         }

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a journal file exists from before a version is undeleted until after it is deleted again. So
 //! after any interruption, the next import with the same directory finds the leftovers and deletes them
-//! first.
+//! first, unless the file's context shows that it is obsolete.
 
 use super::super::report::join_numbers;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 };
 use conclave_client::ClientError;
 use conclave_files::{durable, text};
-use conclave_migration::secrets::undelete::UndeleteLog;
+use conclave_migration::secrets::undelete::{UndeleteContext, UndeleteLog};
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -40,6 +40,9 @@ struct JournalEntry {
     store: String,
     secret: String,
     versions: Vec<u32>,
+    /// Files of release 0.4 and earlier have none.
+    #[serde(default)]
+    context: UndeleteContext,
 }
 
 const JOURNAL_EXTENSION: &str = "undeleted";
@@ -52,8 +55,17 @@ impl UndeleteLog for UndeleteJournal {
         secret: &'a str,
         versions: &'a [u32],
     ) -> LocalBoxFuture<'a, Result<(), String>> {
+        self.before_undelete_with(secret, versions, UndeleteContext::default())
+    }
+
+    fn before_undelete_with<'a>(
+        &'a self,
+        secret: &'a str,
+        versions: &'a [u32],
+        context: UndeleteContext,
+    ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let journal_entry = self.begin(secret, versions).await;
+            let journal_entry = self.begin(secret, versions, context).await;
             journal_entry.map(drop).map_err(|error| error.to_string())
         })
     }
@@ -71,6 +83,12 @@ impl UndeleteLog for UndeleteJournal {
             .into_iter()
             .map(|entry| (entry.secret, entry.versions))
             .collect())
+    }
+
+    fn context(&self, secret: &str) -> UndeleteContext {
+        let mut entries = self.leftovers().unwrap_or_default().into_iter();
+        let entry = entries.find(|entry| entry.secret == secret);
+        entry.map(|entry| entry.context).unwrap_or_default()
     }
 }
 
@@ -137,11 +155,17 @@ impl UndeleteJournal {
     }
 
     /// Durably records versions before they are undeleted.
-    async fn begin(&self, secret: &str, versions: &[u32]) -> Result<JournalEntry, CliError> {
+    async fn begin(
+        &self,
+        secret: &str,
+        versions: &[u32],
+        context: UndeleteContext,
+    ) -> Result<JournalEntry, CliError> {
         let journal_entry = JournalEntry {
             store: self.store.clone(),
             secret: secret.to_owned(),
             versions: versions.to_owned(),
+            context,
         };
         let (path, text) = (self.path(secret), serde_json::to_string(&journal_entry));
         let text = text.map_err(|error| CliError::Other(error.to_string()))?;
@@ -183,7 +207,7 @@ mod tests {
         let first = open("there").unwrap_or_else(|error| panic!("{error}"));
         let [mut one, mut other] = [None, None];
         for (secret, undeleted) in [("a/b", &mut one), ("c", &mut other)] {
-            let begun = first.begin(secret, &[2, 5]).await;
+            let begun = first.begin(secret, &[2, 5], UndeleteContext::default()).await;
             *undeleted = Some(begun.unwrap_or_else(|error| panic!("{error}")));
         }
         let (one, other) = (one.expect("it began"), other.expect("it began"));

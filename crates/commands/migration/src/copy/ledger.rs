@@ -44,8 +44,7 @@ pub(super) struct Record {
     /// Conclave's mount.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) former_source_accessors: Vec<String>,
-    /// For a KV v2 secret that was overwritten: the current version that the import left. For `--undelete`: the version
-    /// that may be undeleted at the source.
+    /// For a KV v2 secret that was overwritten: the current version that the import left.
     pub(super) version: Option<u32>,
     /// For a token or a secret ID: its accessor in Conclave. Older imports ignore it and do not record it. The cluster does
     /// not interpret records, so it needs no state machine version.
@@ -77,12 +76,11 @@ impl Record {
 }
 
 impl Ledger {
-    /// Returns `None` if the cluster is too old to store records.
     pub(super) async fn load(
         server: &Server,
         source_id: String,
         is_dry_run: bool,
-    ) -> Result<Option<Self>, ClientError> {
+    ) -> Result<Self, ClientError> {
         #[derive(Deserialize)]
         struct Page {
             records: BTreeMap<String, Record>,
@@ -93,35 +91,27 @@ impl Ledger {
         let (mut records, mut query) = (BTreeMap::new(), Some(String::new()));
         let mut value_bytes_max = DEFAULT_VALUE_BYTES_MAX;
         while let Some(current) = query {
-            let Some(page) = server.read::<Page>(&format!("{path}{current}")).await? else {
-                return Ok(None);
+            let too_old = || {
+                ClientError::Invalid("this cluster is too old for --all; upgrade all its nodes".to_owned())
             };
+            let page: Page = server
+                .read(&format!("{path}{current}"))
+                .await?
+                .ok_or_else(too_old)?;
             records.extend(page.records);
             value_bytes_max = page.value_bytes_max.unwrap_or(value_bytes_max);
             query = page
                 .next
                 .map(|key| format!("?after={}", utf8_percent_encode(&key, NON_ALPHANUMERIC)));
         }
-        Ok(Some(Self {
+        Ok(Self {
             server: server.clone(),
             path,
             value_bytes_max,
             is_dry_run,
             records,
             dirty_keys: BTreeSet::new(),
-        }))
-    }
-
-    /// A second writer, for keys that this one does not change concurrently.
-    pub(super) fn without_records(&self) -> Self {
-        Self {
-            server: self.server.clone(),
-            path: self.path.clone(),
-            value_bytes_max: self.value_bytes_max,
-            is_dry_run: self.is_dry_run,
-            records: BTreeMap::new(),
-            dirty_keys: BTreeSet::new(),
-        }
+        })
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Record> {

@@ -22,7 +22,7 @@
 //! | `audit_devices` | compares audit devices, and enables none |
 //! | `credentials` | passwords, secret IDs and tokens |
 //! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
-//! | `secrets`, `overwritten_secrets`, `deleted_secrets`, `destroyed_versions`, `undeleted_versions` | the contents of KV mounts |
+//! | `secrets`, `overwritten_secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
 //! | `engines` | what the engines other than KV share |
 //! | `transit` | the keys of transit mounts |
 //! | `ssh` | the CA keys and roles of SSH mounts |
@@ -30,7 +30,7 @@
 //! | `reservations` | reserves the places of keys that stay at the source |
 //! | `dynamic` | the connections, configuration and roles of database and AWS mounts |
 //! | `prune` | other objects that were deleted at the source |
-//! | `one_mount` | the import without `--all`, which only adds, and uses the ledger only for undeleted versions |
+//! | `one_mount` | the import without `--all`, which keeps no ledger and only adds |
 //!
 //! Invariants:
 //! - A role is written only after all that it depends on, and only if its permissions are no wider than at the source.
@@ -76,14 +76,12 @@ mod service_account;
 mod ssh;
 mod terraform;
 mod transit;
-mod undeleted_versions;
 mod unsupported;
 
 pub use credentials_file::Credentials;
 pub use options::{Choices, OpenUndeleteLog, Options};
 pub use policies::STOCK_DEFAULT_PATHS;
 pub use terraform::TerraformState;
-pub use undeleted_versions::MountUndeletions;
 
 use crate::{
     progress::Progress,
@@ -168,9 +166,7 @@ struct SealStatus {
 
 impl Run<'_> {
     async fn copy(&self, report: &mut Report) -> Result<(), ClientError> {
-        let ledger = Ledger::load(self.destination, self.source_id()?, self.options.is_dry_run).await?;
-        let too_old = "this cluster is too old for --all; upgrade all its nodes";
-        let mut ledger = ledger.ok_or_else(|| ClientError::Invalid(too_old.to_owned()))?;
+        let mut ledger = Ledger::load(self.destination, self.source_id()?, self.options.is_dry_run).await?;
         let path = self.options.namespace.trim_matches('/').to_owned();
         let exists = self.ensure_namespace(&path, report).await?;
         let first = PendingNamespace {
@@ -206,14 +202,18 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Identifies the source in the ledger, even if its address changes.
     fn source_id(&self) -> Result<String, ClientError> {
-        let cluster_id = &self.source_status.cluster_id;
-        if !cluster_id.is_empty() && *cluster_id == self.destination_status.cluster_id {
-            return Err(ClientError::Invalid(
-                "--from names this cluster itself".to_owned(),
-            ));
-        }
-        Ok(self.source_status.ledger_id(&self.options.source_address))
+        let id = match self.source_status.cluster_id.as_str() {
+            "" => self.options.source_address.trim_end_matches('/'),
+            id if id == self.destination_status.cluster_id => {
+                return Err(ClientError::Invalid(
+                    "--from names this cluster itself".to_owned(),
+                ));
+            }
+            id => id,
+        };
+        Ok(hex::encode(&Sha256::digest(id)[..8]))
     }
 
     /// Creates the namespace of `--namespace` and those above it. Returns false if a dry run would have.
@@ -257,15 +257,6 @@ impl SealStatus {
     /// A proxy may not forward this path, so only a server that does not respond is an error.
     async fn read(server: &Server) -> Result<Self, ClientError> {
         Ok(server.get("sys/seal-status").await?.expect().unwrap_or_default())
-    }
-
-    /// Identifies the source in the ledger. Its address matters only if it reports no cluster ID.
-    fn ledger_id(&self, address: &str) -> String {
-        let id = match self.cluster_id.as_str() {
-            "" => address.trim_end_matches('/'),
-            id => id,
-        };
-        hex::encode(&Sha256::digest(id)[..8])
     }
 
     /// The version by which a source's permissions are compared. An unknown one counts as an old Vault, which allows least.

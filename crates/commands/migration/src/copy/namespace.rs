@@ -141,7 +141,6 @@ impl<'a> NamespaceCopy<'a> {
 
     /// Copies everything but quotas, and returns the namespaces below.
     pub(super) async fn copy(&mut self) -> Result<Vec<PendingNamespace>, ClientError> {
-        self.check_undeleted_versions()?;
         self.report_gaps();
         if self.source.gaps.contains(&Gap::Everything) {
             return Ok(Vec::new());

@@ -96,44 +96,48 @@ impl NamespaceCopy<'_> {
         mount: &str,
         inventory: Inventory,
     ) -> Result<(), ClientError> {
-        let Some(open_log) = self.run.options.open_undelete_log.filter(|_| source.has_versions) else {
-            return self.copy_inventory(source, mount, inventory).await;
-        };
+        let options = self.run.options;
         let full_mount = full_path(&self.source.path, mount);
-        let records = self
-            .start_undeleting(&mut source, &full_mount, open_log(&full_mount)?)
-            .await?;
-        let result = self.copy_inventory(source, mount, inventory).await;
-        result.and(records.save(None).await)
+        if let Some(open_log) = options.open_undelete_log.filter(|_| source.has_versions) {
+            source.undeletions = Some(open_log(&full_mount)?);
+        }
+        let result = self.copy_inventory(&source, mount, inventory).await;
+        for note in source.take_notes() {
+            self.report.note(format!("{full_mount}/{note}"));
+        }
+        result
     }
 
     async fn copy_inventory(
         &mut self,
-        source: Source,
+        source: &Source,
         mount: &str,
         inventory: Inventory,
     ) -> Result<(), ClientError> {
         let options = self.run.options;
         let full_mount = full_path(&self.source.path, mount);
         let mut destination = Destination::new(self.run.client.clone(), full_mount, options.is_dry_run);
+        source
+            .finish_undeletions(Some(&destination), options.is_dry_run)
+            .await?;
         destination.is_missing = self.is_new_mount(mount) && options.is_dry_run;
         destination.value_bytes_max = options.is_dry_run.then_some(self.ledger.value_bytes_max);
         destination.use_batches(options.concurrency);
         self.start_step("copying", mount, inventory.count());
         if options.is_dry_run {
             let mut listing = self
-                .copy_listed(&source, &destination, mount, &inventory, None)
+                .copy_listed(source, &destination, mount, &inventory, None)
                 .await?;
-            return self.sweep(&source, mount, &mut listing).await;
+            return self.sweep(source, mount, &mut listing).await;
         }
         let mut verified =
             VerifiedSecrets::load(self.run.destination, &self.ledger.path, &destination.mount).await?;
         let result = if options.compares_all {
             verified.clear().await?;
-            self.copy_then_compare(&source, &destination, mount, &inventory, &verified)
+            self.copy_then_compare(source, &destination, mount, &inventory, &verified)
                 .await
         } else {
-            self.copy_and_read_back(&source, &destination, mount, &inventory, &verified)
+            self.copy_and_read_back(source, &destination, mount, &inventory, &verified)
                 .await
         };
         match result {

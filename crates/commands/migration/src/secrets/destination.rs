@@ -2,6 +2,9 @@
 //!
 //! The cluster compares the secret with its own copy and responds with the versions whose values it needs. So
 //! values that it already has are neither read from the source nor sent.
+//!
+//! Invariant: a version is undeleted at the source only if the last request announced it. The cluster then marks it, so
+//! that no later import copies it as readable. A request announces one version.
 
 use super::{
     batcher::{Batcher, ITEM_BYTES_MAX},
@@ -10,11 +13,15 @@ use super::{
 };
 use conclave_client::{Client, ClientError, KeyedClient};
 use conclave_proto::messages::{
-    Base64Value, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
+    Base64Value, ImportSecret, ImportVersion, SecretImported, SourceVersionState, UNDELETING,
 };
 use conclave_types::plaintext::Plaintext;
 use serde::Deserialize;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::{
+    collections::BTreeSet,
+    mem,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+};
 
 /// The destination mount and the options of an import.
 pub struct Destination {
@@ -31,6 +38,8 @@ pub struct Destination {
     pub is_stopped: AtomicBool,
     /// How many of the most recent secrets in a row were new to the cluster.
     new_in_a_row: AtomicUsize,
+    /// Whether the cluster has confirmed an announcement. An older one ignores them.
+    pub(super) marks_undeletions: AtomicBool,
     pub(crate) memory_budget: MemoryBudget,
     batcher: Option<Batcher>,
 }
@@ -71,6 +80,9 @@ struct SecretCopy<'d> {
     is_new: bool,
     /// A value that was read but did not fit into the last request.
     deferred_value: Option<(u32, Plaintext)>,
+    /// The version that the last request announced.
+    announced_version: Option<u32>,
+    left_undeleted: Option<u32>,
 }
 
 impl Destination {
@@ -84,6 +96,7 @@ impl Destination {
             value_bytes_max: None,
             is_stopped: AtomicBool::new(false),
             new_in_a_row: AtomicUsize::new(0),
+            marks_undeletions: AtomicBool::new(false),
             memory_budget: MemoryBudget::default(),
             batcher: None,
         }
@@ -93,6 +106,27 @@ impl Destination {
     pub(crate) fn use_batches(&mut self, concurrency: usize) {
         let http = KeyedClient::of_cluster(&self.client);
         self.batcher = Some(Batcher::new(http, "/conclave/v1/import/batch", None, concurrency));
+    }
+
+    /// Identifies the cluster and the mount in the journal of `--undelete`.
+    pub(super) fn id(&self) -> String {
+        let addresses = Vec::from_iter(self.client.addresses().map(ToString::to_string));
+        format!("{} {}", addresses.join(","), self.mount)
+    }
+
+    /// Whether an import has copied this version of the secret, with or without its value.
+    pub(super) async fn has_version(
+        &self,
+        secret: ImportSecret<Base64Value>,
+        version: u32,
+    ) -> Result<bool, ClientError> {
+        let request = ImportSecret {
+            mount: self.mount.clone(),
+            dry_run: true,
+            ..secret
+        };
+        let response = self.client.import_secret(&request).await?;
+        Ok(!response.missing.contains(&version) && !response.unsure.contains(&version))
     }
 
     async fn import_secret(&self, secret: &ImportSecret<Base64Value>) -> Result<SecretImported, ClientError> {
@@ -153,6 +187,8 @@ impl Destination {
             is_answered: false,
             is_new: self.is_missing,
             deferred_value: None,
+            announced_version: None,
+            left_undeleted: None,
         };
         let copy_result = match secret_copy.run(&read).await {
             Ok(Outcome::Copied) if self.is_dry_run => secret_copy.check_sizes(&read).await,
@@ -162,6 +198,7 @@ impl Destination {
             Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
             Err(CopyError::All(error)) => return Err(error),
         };
+        secret_copy.withdraw_announcement().await?;
         secret_copy.created_versions.sort_unstable();
         let versions = secret_copy.secret.versions.iter();
         let destroyed_versions = versions.filter(|version| version.state == SourceVersionState::Destroyed);
@@ -175,6 +212,7 @@ impl Destination {
             versions: secret_copy.created_versions,
             only_numbers: secret_copy.only_numbers,
             is_new: secret_copy.is_new,
+            left_undeleted: secret_copy.left_undeleted,
             outcome,
         })
     }
@@ -205,9 +243,9 @@ impl SecretCopy<'_> {
             return Ok(Outcome::Copied);
         }
         let mut needed_versions = self.predicted_versions();
-        // Each request delivers at least one value, or shows that none is needed.
-        for _ in 0..self.secret.versions.len() + 2 {
-            if !needed_versions.is_empty() {
+        // Each request delivers at least one value, shows that none is needed, or makes the first announcement.
+        for _ in 0..self.secret.versions.len() + 3 {
+            if !needed_versions.is_empty() && self.next_to_recover() == self.announced_version {
                 if permit.is_none() {
                     permit = Some(self.to.memory_budget.acquire().await);
                 }
@@ -217,12 +255,23 @@ impl SecretCopy<'_> {
                 made,
                 changed,
                 missing,
-                unsure,
+                mut unsure,
                 only_numbers,
                 differences,
             } = self.send().await?;
+            let marked_position = unsure.iter().position(|number| missing.contains(number));
+            let marked_version = marked_position.map(|position| unsure.remove(position));
             if !differences.is_empty() {
-                return Ok(Outcome::Differs(differences.join("; ")));
+                // Another conflict would keep the mark, so every run would delete the version again.
+                self.left_undeleted = marked_version.filter(|_| differences.len() == 1);
+                return Ok(match marked_version {
+                    // `--overwrite` must not copy the version.
+                    Some(_) => Outcome::Refused(differences.join("; ")),
+                    None => Outcome::Differs(differences.join("; ")),
+                });
+            }
+            if marked_version.is_some() {
+                self.to.marks_undeletions.store(true, Ordering::Relaxed);
             }
             self.created_versions.extend(made);
             self.is_changed |= changed;
@@ -252,6 +301,36 @@ impl SecretCopy<'_> {
         }
         let reason = "the import makes no progress: the cluster keeps asking for the same values";
         Err(CopyError::All(ClientError::Other(reason.to_owned())))
+    }
+
+    /// The next version that has to be undeleted at the source.
+    fn next_to_recover(&self) -> Option<u32> {
+        let deferred_number = self.deferred_value.as_ref().map(|(number, _)| *number);
+        let unread = self.secret.versions.iter().filter(|version| {
+            version.state == SourceVersionState::Recoverable
+                && version.value.is_none()
+                && version.version != deferred_number
+        });
+        let unread: BTreeSet<u32> = unread.filter_map(|version| version.version).collect();
+        self.missing
+            .iter()
+            .copied()
+            .find(|number| unread.contains(number))
+    }
+
+    /// Removes the cluster's mark after a copy that ended early, with nothing undeleted.
+    async fn withdraw_announcement(&mut self) -> Result<(), ClientError> {
+        if self.announced_version.is_none() {
+            return Ok(());
+        }
+        self.missing.clear();
+        for version in &mut self.secret.versions {
+            version.value = None;
+        }
+        match self.send().await {
+            Err(CopyError::All(error)) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Reads the values that a dry run would copy. A deleted one is left out, because reading it changes the source.
@@ -325,7 +404,7 @@ impl SecretCopy<'_> {
         }
     }
 
-    /// Sends the secret with the values that have been read so far.
+    /// Sends the secret with the values that have been read so far, and announces the next version to undelete.
     async fn send(&mut self) -> Result<SecretImported, CopyError> {
         let sent_versions = self
             .secret
@@ -333,7 +412,10 @@ impl SecretCopy<'_> {
             .iter()
             .filter(|version| version.value.is_some());
         let numbers: Vec<u32> = sent_versions.filter_map(|version| version.version).collect();
+        let (announced_version, mut description) = (self.next_to_recover(), UNDELETING.to_owned());
+        self.swap_description(announced_version, &mut description);
         let response = self.to.import_secret(&self.secret).await;
+        self.swap_description(announced_version, &mut description);
         for version in &mut self.secret.versions {
             if version.value.take().is_some() && self.to.is_dry_run {
                 // Mark the version as compared.
@@ -354,11 +436,19 @@ impl SecretCopy<'_> {
             }
             halt => halt,
         })?;
+        self.announced_version = announced_version;
         if is_first {
             self.record_whether_new(&response);
             self.is_answered = true;
         }
         Ok(response)
+    }
+
+    fn swap_description(&mut self, number: Option<u32>, description: &mut String) {
+        let mut versions = self.secret.versions.iter_mut();
+        if let Some(version) = versions.find(|version| number.is_some() && version.version == number) {
+            mem::swap(&mut version.description, description);
+        }
     }
 
     fn was_sent(&self, number: u32) -> bool {
@@ -392,6 +482,7 @@ impl SecretCopy<'_> {
                 .take_if(|(deferred_number, _)| *deferred_number == number)
             {
                 Some((_, value)) => value,
+                None if is_to_recover && self.announced_version != Some(number) => break,
                 None => read(number).await?,
             };
             if bytes > 0 && bytes + value.len() > REQUEST_VALUE_BYTES_MAX {

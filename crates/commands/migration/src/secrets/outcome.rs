@@ -38,6 +38,9 @@ pub struct ImportResult {
     /// Whether the destination had none of its versions.
     #[serde(skip)]
     pub is_new: bool,
+    /// The version that an interrupted import may have left undeleted at the source, if that is the only conflict.
+    #[serde(skip)]
+    pub left_undeleted: Option<u32>,
     #[serde(flatten)]
     pub outcome: Outcome,
 }
@@ -52,6 +55,7 @@ impl ImportResult {
             only_numbers: Vec::new(),
             destroyed_at_source: Vec::new(),
             is_new: false,
+            left_undeleted: None,
             outcome,
         }
     }

@@ -4,7 +4,7 @@ use super::{
     destination::{self, CopyError, Destination, changed_at_source, source_error},
     outcome::{ImportResult, Outcome},
     reading::{SecretState, SecretVersions, SourceReading, ValueDigest, VersionState},
-    undelete::UndeleteLog,
+    undelete::{UndeleteContext, UndeleteLog},
 };
 use crate::server::{Page, Server, encode_path, full_path};
 use conclave_client::ClientError;
@@ -16,13 +16,15 @@ use conclave_types::{object::Object, plaintext::Plaintext};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::RawValue};
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::atomic::Ordering};
 
 /// The source KV mount.
 pub struct Source {
     pub server: Server,
     /// The mount's URL-encoded path in its namespace, without a trailing slash.
     pub path: String,
+    /// The mount's path from the root namespace.
+    pub(super) full_mount: String,
     /// Identifies the mount across servers, even after the mount or its server moves.
     pub id: String,
     /// Whether it is KV v2.
@@ -33,6 +35,8 @@ pub struct Source {
     can_look_up_token: bool,
     /// Set if deleted versions are copied with their values.
     pub undeletions: Option<Rc<dyn UndeleteLog>>,
+    /// What was done about the versions that an interrupted import left undeleted.
+    pub(super) notes: RefCell<Vec<String>>,
 }
 
 /// The version settings of a KV v2 mount or secret.
@@ -82,6 +86,7 @@ impl Source {
         let unaddressable = || ClientError::Invalid(format!("{name:?} is not a valid mount path"));
         let mut source = Self {
             path: encode_path(name).ok_or_else(unaddressable)?,
+            full_mount: full_path(namespace, name),
             id: match mount_entry["accessor"].as_str() {
                 None | Some("") => full_path(namespace, name),
                 Some(accessor) => accessor.to_owned(),
@@ -90,6 +95,7 @@ impl Source {
             rules: Some(KvSettings::default()),
             can_look_up_token: server.is_token_valid().await?,
             undeletions: None,
+            notes: RefCell::default(),
             server,
         };
         if source.has_versions {
@@ -136,6 +142,26 @@ impl Source {
         name: &str,
         to: &Destination,
     ) -> Result<(ImportResult, SourceReading), ClientError> {
+        let (import_result, reading) = self.copy_once(name, to, None).await?;
+        let (Some(version), Some(_)) = (import_result.left_undeleted, &self.undeletions) else {
+            return Ok((import_result, reading));
+        };
+        if !to.is_dry_run {
+            match self.delete_again(name, &[version]).await {
+                Err(ClientError::Denied(_)) => return Ok((import_result, reading)),
+                result => result?,
+            }
+        }
+        self.copy_once(name, to, Some(version)).await
+    }
+
+    /// `deleted_again` is a version that has just been deleted, or that a dry run would have deleted.
+    async fn copy_once(
+        &self,
+        name: &str,
+        to: &Destination,
+        deleted_again: Option<u32>,
+    ) -> Result<(ImportResult, SourceReading), ClientError> {
         let not_copied = |outcome| Ok((ImportResult::secret(name, outcome), SourceReading::default()));
         let Some(path) = encode_path(name) else {
             return not_copied(Outcome::Refused(
@@ -146,7 +172,7 @@ impl Source {
             true => self.metadata(name, &path).await,
             false => Ok((self.describe_kv_v1_secret(name), None)),
         };
-        let (secret, versions) = match description {
+        let (mut secret, versions) = match description {
             Ok(description) => description,
             Err(CopyError::Secret(outcome)) => {
                 if outcome == Outcome::Unreadable {
@@ -156,6 +182,11 @@ impl Source {
             }
             Err(CopyError::All(error)) => return Err(error),
         };
+        for version in &mut secret.versions {
+            if deleted_again.is_some() && version.version == deleted_again {
+                (version.state, version.expires_ms) = (SourceVersionState::Recoverable, None);
+            }
+        }
         let deleted_versions = secret.versions.iter();
         let deleted_versions =
             deleted_versions.filter(|version| version.state == SourceVersionState::Recoverable);
@@ -165,7 +196,14 @@ impl Source {
             let read_value = self.version_value(&path, version, versions.as_ref());
             let value = match &self.undeletions {
                 Some(undeletions) if deleted_versions.contains(&version) => {
-                    self.while_undeleted(&**undeletions, name, version, read_value)
+                    let created_time = versions
+                        .as_ref()
+                        .and_then(|versions| versions.created_time(version));
+                    let context = UndeleteContext {
+                        created_time: created_time.map(str::to_owned),
+                        destination: to.marks_undeletions.load(Ordering::Relaxed).then(|| to.id()),
+                    };
+                    self.while_undeleted(&**undeletions, name, version, context, read_value)
                         .await
                 }
                 _ => read_value.await,
@@ -213,7 +251,7 @@ impl Source {
         }))
     }
 
-    async fn metadata(
+    pub(super) async fn metadata(
         &self,
         name: &str,
         path: &str,

@@ -473,14 +473,18 @@ async fn a_version_that_was_left_undeleted_is_never_copied_as_readable() {
     servers.source.intercept(|_| async { None }.boxed());
     assert_eq!(vault.status("kv/data/a").await, 200);
 
-    let one_mount = servers.importer().command_without_all(&["--mount", "kv"]);
+    let one_mount = servers
+        .importer()
+        .command_without_all(&["--mount", "kv", "--json"]);
     let one_mount = tokio::process::Command::from(one_mount).output().await;
-    for output in [one_mount.expect("it runs"), servers.importer().output(&[]).await] {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            !output.status.success() && stderr.contains("--undelete DIR"),
-            "{output:?}"
-        );
+    let output = one_mount.expect("it runs");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        !output.status.success() && stdout.contains("--undelete DIR"),
+        "{output:?}"
+    );
+    for options in [&[][..], &["--overwrite", "kv/a"]] {
+        assert_eq!(servers.import(options, 5).await.status("kv/a"), "rejected");
     }
     assert_eq!(conclave.status("kv/data/a").await, 404);
 

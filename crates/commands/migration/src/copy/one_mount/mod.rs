@@ -1,7 +1,7 @@
 //! Moves one KV mount, the policies and the AppRole roles: `conclave import vault` without `--all`. The caller copies the
 //! secrets, with [`crate::secrets`].
 //!
-//! Unlike `--all`, it records no objects in the ledger, so it changes nothing that exists. It also goes on if the source token may not
+//! Unlike `--all`, it keeps no ledger, so it changes nothing that exists. It also goes on if the source token may not
 //! look up entities, list MFA enforcements or read the `default` policy, and then says so.
 //!
 //! | module | purpose |
