@@ -20,7 +20,9 @@ export function mergeChanges(newer: readonly HistoryChange[], older: readonly Hi
 export async function loadMore(query: HistoryQuery, loaded?: HistoryPage, signal?: AbortSignal): Promise<HistoryPage> {
   for (let [count, last] = [1, loaded]; ; count++) {
     const page = await listHistory({ ...query, after: last?.next ?? undefined }, signal);
-    last = { ...page, changes: mergeChanges(last?.changes ?? [], page.changes) };
+    // Only the page with the unreadable events reports them.
+    const unreadable: HistoryPage["gaps"] = last?.gaps.filter(({ cause }) => cause === "unreadable") ?? [];
+    last = { ...page, changes: mergeChanges(last?.changes ?? [], page.changes), gaps: [...unreadable, ...page.gaps] };
     const hasFound = query.change ? page.changes.length > 0 : last.changes.length > (loaded?.changes.length ?? 0);
     if (hasFound || !page.next || count === REQUESTS_MAX) return last;
   }

@@ -383,7 +383,8 @@ impl Events {
                 let message = "nothing was changed, because too much has happened since; select fewer objects, as with --prefix";
                 return Err(TaskError::new(ErrorCode::TooLarge, message));
             }
-            (events.gaps, events.is_restricted, query.after) = (page.gaps, page.is_restricted, page.next);
+            HistoryGap::merge(&mut events.gaps, page.gaps);
+            (events.is_restricted, query.after) = (page.is_restricted, page.next);
             if query.after.is_none() {
                 sort(&mut events.secrets);
                 sort(&mut events.objects);

@@ -315,6 +315,15 @@ pub struct HistoryGap {
     pub message: String,
 }
 
+impl HistoryGap {
+    /// Updates the gaps of the pages so far with those of the next page. Every page has the current state of each gap, except
+    /// that only the page with the unreadable events reports them.
+    pub fn merge(gaps: &mut Vec<Self>, page_gaps: Vec<Self>) {
+        gaps.retain(|gap| gap.cause == "unreadable" && !page_gaps.contains(gap));
+        gaps.extend(page_gaps);
+    }
+}
+
 /// The request of `history/retention`, which changes the fields that are present, and its response, which has all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -327,6 +336,19 @@ pub struct HistoryRetention {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unreadable_events_stay_a_gap_after_later_pages() {
+        let gap = |cause: &str, until_ms| HistoryGap {
+            from_ms: None,
+            until_ms,
+            cause: cause.to_owned(),
+            message: String::new(),
+        };
+        let mut gaps = vec![gap("age", 1), gap("unreadable", 5), gap("unreadable", 7)];
+        HistoryGap::merge(&mut gaps, vec![gap("age", 2), gap("unreadable", 7)]);
+        assert_eq!(gaps, [gap("unreadable", 5), gap("age", 2), gap("unreadable", 7)]);
+    }
 
     #[test]
     fn a_label_survives_its_header() {

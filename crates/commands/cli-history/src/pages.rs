@@ -56,8 +56,8 @@ impl Changes {
             loop {
                 let page = read_page(client, &query).await?;
                 join(&mut changes, page.changes);
-                (result.gaps, result.is_restricted) = (page.gaps, page.is_restricted);
-                query.after = page.next;
+                HistoryGap::merge(&mut result.gaps, page.gaps);
+                (result.is_restricted, query.after) = (page.is_restricted, page.next);
                 if query.after.is_none() || changes.len() > limit {
                     break;
                 }
