@@ -338,12 +338,10 @@ pub(super) fn put(
 impl MountTable {
     /// Fails if the path is above or below an existing mount, or inside a child namespace.
     pub(super) fn check_free(&self, path: &str) -> Result<(), OperationError> {
-        let mounts = self.mounts().map(|mount| mount.path.as_str());
-        let overlaps = |other: &str| path.starts_with(other) || other.starts_with(path);
-        if let Some(conflict) = mounts.into_iter().find(|other| overlaps(other)) {
+        if let Some(conflict) = self.overlapping(vec![path.to_owned()]).first() {
             return Err(OperationError::Rejected(
                 Reason::AlreadyInUse,
-                format!("path is already in use at {conflict}"),
+                format!("path is already in use at {}", conflict.path),
             ));
         }
         let mut namespaces = self.namespaces().map(|(name, _)| format!("{name}/"));

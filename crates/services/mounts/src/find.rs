@@ -225,6 +225,17 @@ impl Mounts {
         Ok(self.table(namespace, deadline).await?.with_prefix("auth/"))
     }
 
+    /// The mounts of a namespace that contain one of these paths or start with one, in path order, from this node's applied
+    /// state. It does not visit the others.
+    pub async fn overlapping(
+        &self,
+        namespace: &Namespace,
+        prefixes: Vec<String>,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        Ok(self.table(namespace, deadline).await?.overlapping(prefixes))
+    }
+
     /// The mounts of a namespace that callers without a token may list, in path order, from this node's applied state.
     pub async fn public_mounts(
         &self,

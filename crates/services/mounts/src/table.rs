@@ -1,7 +1,7 @@
 //! The mount table of one namespace, as of one log index.
 
 use super::{BUILT_IN_MOUNTS, Engine, LocatedMount, Mount, Namespace, NamespaceRecord};
-use conclave_catalog::registry::{CorruptRecordError, Record, Records};
+use conclave_catalog::registry::{ChangedRecord, CorruptRecordError, Record, Records};
 use conclave_cluster::{command::Precondition, model::LeaseId};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,7 +23,8 @@ pub(super) struct MountTable {
 /// The mounts of a namespace. Every change of a mount replaces them, so the secondary maps are built on first use.
 #[derive(Default)]
 struct MountMaps {
-    by_path: BTreeMap<String, Arc<LocatedMount>>,
+    /// Its keys are shared, so that a copy allocates little.
+    by_path: BTreeMap<Arc<str>, Arc<LocatedMount>>,
     by_accessor: OnceLock<Arc<HashMap<String, Arc<LocatedMount>>>>,
     by_type: OnceLock<Vec<MountsOfType>>,
     public: OnceLock<Vec<Arc<LocatedMount>>>,
@@ -36,7 +37,7 @@ struct MountsOfType {
 }
 
 impl MountMaps {
-    fn new(by_path: BTreeMap<String, Arc<LocatedMount>>) -> Arc<Self> {
+    fn new(by_path: BTreeMap<Arc<str>, Arc<LocatedMount>>) -> Arc<Self> {
         Arc::new(Self {
             by_path,
             ..Self::default()
@@ -56,6 +57,23 @@ impl MountMaps {
             }
         }
         groups
+    }
+}
+
+/// A mount that was put at a path, or removed from it.
+struct MountChange {
+    path: String,
+    mount: Option<Arc<Mount>>,
+}
+
+impl MountChange {
+    /// `None` if the record is corrupt, or of another kind.
+    fn of(change: &ChangedRecord) -> Option<Self> {
+        let mount = change.of_kind::<Mount>()?.ok()?;
+        Some(Self {
+            path: change.name().to_owned(),
+            mount: change.is_added.then_some(mount),
+        })
     }
 }
 
@@ -86,7 +104,14 @@ impl MountTable {
         let read = || {
             // The maps survive changes to other kinds of records. The precondition does not.
             let kinds = &[Mount::KIND, NamespaceRecord::KIND, DefaultMountMarker::KIND];
-            let maps = records.index_of(kinds, || Self::build(records, namespace))?;
+            let maps = records.updatable_index_of::<Self, CorruptRecordError>(
+                kinds,
+                |earlier, changes| {
+                    let changes: Option<Vec<_>> = changes.iter().map(MountChange::of).collect();
+                    earlier.updated(namespace, changes?).map(Arc::new)
+                },
+                || Self::build(records, namespace),
+            )?;
             if maps.anchor != namespace.anchor {
                 return Self::build(records, namespace);
             }
@@ -112,7 +137,7 @@ impl MountTable {
                 path: path.to_owned(),
                 mount,
             };
-            mounts.insert(path.to_owned(), Arc::new(located_mount));
+            mounts.insert(Arc::<str>::from(path), Arc::new(located_mount));
         };
         for (path, engine) in BUILT_IN_MOUNTS {
             lay(path, Mount::new_built_in(engine, namespace).into());
@@ -136,6 +161,38 @@ impl MountTable {
             anchor: namespace.anchor,
             namespaces: namespaces.into(),
             mounts: MountMaps::new(mounts),
+        })
+    }
+
+    /// A copy with these changes, which shares the other mounts. It keeps the outdated precondition. `None` if the table must
+    /// be built from all records.
+    fn updated(&self, namespace: &Namespace, changes: Vec<MountChange>) -> Option<Self> {
+        // A mount without a record is at such a path once its record is removed.
+        let is_initial = |path: &str| {
+            path == DEFAULT_MOUNT_PATH || BUILT_IN_MOUNTS.iter().any(|(built_in, _)| *built_in == path)
+        };
+        if self.anchor != namespace.anchor || changes.iter().any(|change| is_initial(&change.path)) {
+            return None;
+        }
+        let mut by_path = self.mounts.by_path.clone();
+        for MountChange { path, mount } in changes {
+            let Some(mount) = mount else {
+                by_path.remove(path.as_str());
+                continue;
+            };
+            let key = Arc::<str>::from(path.as_str());
+            let located_mount = LocatedMount {
+                namespace: namespace.clone(),
+                path,
+                mount,
+            };
+            by_path.insert(key, Arc::new(located_mount));
+        }
+        Some(Self {
+            precondition: self.precondition,
+            anchor: self.anchor,
+            namespaces: self.namespaces.clone(),
+            mounts: MountMaps::new(by_path),
         })
     }
 
@@ -166,6 +223,25 @@ impl MountTable {
         let entries = self.mounts.by_path.range::<str, _>(from);
         let matches = entries.take_while(|(path, _)| path.starts_with(prefix));
         matches.map(|(_, located_mount)| located_mount.clone()).collect()
+    }
+
+    /// The mounts that contain one of these paths or start with one, in path order. It does not visit the others.
+    pub(super) fn overlapping(&self, mut prefixes: Vec<String>) -> Vec<Arc<LocatedMount>> {
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|later, earlier| later.starts_with(earlier.as_str()));
+        let mut mounts = Vec::new();
+        for prefix in &prefixes {
+            let enclosing_mount = self.mount_of(prefix);
+            mounts.extend(
+                enclosing_mount
+                    .filter(|mount| mount.path.len() < prefix.len())
+                    .cloned(),
+            );
+            mounts.extend(self.with_prefix(prefix));
+        }
+        // Mounts do not nest, so they are in order.
+        mounts.dedup_by(|later, earlier| Arc::ptr_eq(later, earlier));
+        mounts
     }
 
     /// The mounts with `listing_visibility=unauth`, in path order.
@@ -204,10 +280,11 @@ impl MountTable {
         // Mounts do not nest, so only the last one that sorts before the path can contain it.
         let until = (Bound::Unbounded, Bound::Included(path));
         let before = self.mounts.by_path.range::<str, _>(until).next_back();
-        let enclosing_mount = before.filter(|(mount, _)| path.starts_with(mount.as_str()));
+        let enclosing_mount =
+            before.filter(|(_, located_mount)| path.starts_with(located_mount.path.as_str()));
         match enclosing_mount {
             Some((_, located_mount)) => Some(located_mount),
-            None => self.mounts.by_path.get(&format!("{path}/")),
+            None => self.mounts.by_path.get(format!("{path}/").as_str()),
         }
     }
 }
@@ -233,7 +310,7 @@ mod tests {
                 path: (*path).to_owned(),
                 mount: mount.into(),
             };
-            ((*path).to_owned(), Arc::new(mounted))
+            (Arc::<str>::from(*path), Arc::new(mounted))
         };
         MountTable {
             precondition: Precondition::Unchanged {
@@ -267,6 +344,52 @@ mod tests {
         let paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
         assert_eq!(paths, ["auth/a/b/", "auth/approle/"]);
         assert!(table.with_prefix("b/").is_empty());
+    }
+
+    #[test]
+    fn a_search_for_overlapping_mounts_agrees_with_a_scan() {
+        let paths = ["a-b/", "a/", "ab/", "eu/kv/", "eu/kv2/", "z/"];
+        let table = table(&paths);
+        let prefixes = ["", "a", "a/", "a/x", "a/y/", "eu/", "eu/kv", "eu/kv/x", "m", "zz"];
+        for first in prefixes {
+            for second in prefixes {
+                let overlaps = |path: &&str| {
+                    let mut pair = [first, second].into_iter();
+                    pair.any(|prefix| path.starts_with(prefix) || prefix.starts_with(*path))
+                };
+                let expected: Vec<&str> = paths.into_iter().filter(overlaps).collect();
+                let mounts = table.overlapping(vec![first.to_owned(), second.to_owned()]);
+                let actual: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
+                assert_eq!(actual, expected, "{first} {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_update_allocates_only_the_changed_mounts() {
+        let (earlier, root) = (table(&["a/", "b/", "c/", "d/"]), Namespace::root());
+        let change = |path: &str, is_added: bool| MountChange {
+            path: path.to_owned(),
+            mount: is_added.then(|| Arc::new(Mount::new(Engine::KvV2))),
+        };
+        let changes = vec![
+            change("b/", false),
+            change("c/", false),
+            change("c/", true),
+            change("e/", true),
+        ];
+        let later = earlier.updated(&root, changes).unwrap();
+        let mounts = later.mounts();
+        let is_shared: Vec<(&str, bool)> = mounts
+            .map(|mount| (mount.path.as_str(), Arc::strong_count(mount) == 2))
+            .collect();
+        assert_eq!(
+            is_shared,
+            [("a/", true), ("c/", false), ("d/", true), ("e/", false)]
+        );
+        for path in [DEFAULT_MOUNT_PATH, "auth/token/"] {
+            assert!(earlier.updated(&root, vec![change(path, false)]).is_none());
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::{
     entity::{Entity, EntityKey, audit_alias, fold_case, read},
     group_age::GroupMaxAge,
 };
-use conclave_catalog::registry::{CorruptRecordError, Draft, HistoryView, Record, Records};
+use conclave_catalog::registry::{ChangedRecord, CorruptRecordError, Draft, HistoryView, Record, Records};
 use conclave_service::{
     mounts::{LocatedMount, Mount, random_uuid},
     operations::OperationError,
@@ -209,7 +209,13 @@ impl Groups {
     /// Builds the index for these records, or returns the cached one.
     pub fn load(records: &Records) -> Result<Arc<Self>, CorruptRecordError> {
         static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
-        records.index_of(&[Group::KIND, Mount::KIND], || {
+        let update = |earlier: Arc<Self>, changes: &[ChangedRecord]| {
+            let is_secrets_engine = |change: &ChangedRecord| {
+                change.of_kind::<Mount>().is_some() && !change.name().starts_with("auth/")
+            };
+            changes.iter().all(is_secrets_engine).then_some(earlier)
+        };
+        records.updatable_index_of(&[Group::KIND, Mount::KIND], update, || {
             let mut index = Self {
                 generation: NEXT_GENERATION.fetch_add(1, Ordering::Relaxed),
                 ..Self::default()

@@ -3,11 +3,12 @@
 //! Both survive changes to records that they do not depend on. A large value is built once, and the building
 //! thread first hands its other requests to another worker.
 
+use super::{CorruptRecordError, Record, record::DecryptedRecord};
 use conclave_types::cache::BoundedCache;
 use std::{
     any::Any,
     hash::{BuildHasher, RandomState},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -15,26 +16,106 @@ type AnyValue = Arc<dyn Any + Send + Sync>;
 
 /// With more input than this, building takes longer than handing the worker's queue to another thread.
 const INLINE_INPUT_BYTES_MAX: usize = 64 * 1024;
+/// After more changes than this, an index is built again instead of updated.
+const CHANGES_MAX: usize = 1_024;
+
+/// A record that was added or removed. Replacing one is a removal and then an addition.
+#[derive(Clone)]
+pub struct ChangedRecord {
+    pub(super) record: Arc<DecryptedRecord>,
+    pub is_added: bool,
+}
+
+impl ChangedRecord {
+    pub fn name(&self) -> &str {
+        &self.record.name
+    }
+
+    /// The record, or `None` if it is of another kind.
+    pub fn of_kind<R: Record>(&self) -> Option<Result<Arc<R>, CorruptRecordError>> {
+        (self.record.kind == R::KIND).then(|| self.record.as_record())
+    }
+}
 
 /// A lazily built value that depends only on the records of some kinds.
 pub(super) struct Index {
-    pub(super) kinds: &'static [&'static str],
+    kinds: &'static [&'static str],
+    /// Whether its value is passed on after a change, to be updated.
+    is_updatable: bool,
     value: OnceLock<AnyValue>,
+    /// Dropped once `value` is set.
+    outdated: Mutex<Option<OutdatedValue>>,
     build_lock: Mutex<()>,
+}
+
+/// An earlier value of an index, and the changes of its records since, oldest first.
+#[derive(Clone)]
+struct OutdatedValue {
+    value: AnyValue,
+    changes: Vec<ChangedRecord>,
 }
 
 impl Index {
     pub(super) fn new(kinds: &'static [&'static str]) -> Self {
         Self {
             kinds,
+            is_updatable: false,
             value: OnceLock::new(),
+            outdated: Mutex::default(),
             build_lock: Mutex::default(),
         }
+    }
+
+    pub(super) fn updatable(kinds: &'static [&'static str]) -> Self {
+        Self {
+            is_updatable: true,
+            ..Self::new(kinds)
+        }
+    }
+
+    /// The index for the snapshot that these changes lead to. `None` if nothing of this one can be reused.
+    pub(super) fn after(self: Arc<Self>, changes: &[ChangedRecord]) -> Option<Arc<Self>> {
+        let is_input = |change: &&ChangedRecord| self.kinds.contains(&change.record.kind.as_str());
+        let changes: Vec<ChangedRecord> = changes.iter().filter(is_input).cloned().collect();
+        if changes.is_empty() {
+            return Some(self);
+        }
+        if !self.is_updatable {
+            return None;
+        }
+        let mut outdated = match self.value.get() {
+            Some(value) => OutdatedValue {
+                value: value.clone(),
+                changes: Vec::new(),
+            },
+            None => self.lock_outdated().clone()?,
+        };
+        outdated.changes.extend(changes);
+        if outdated.changes.len() > CHANGES_MAX {
+            return None;
+        }
+        Some(Arc::new(Self {
+            outdated: Mutex::new(Some(outdated)),
+            ..Self::updatable(self.kinds)
+        }))
+    }
+
+    fn lock_outdated(&self) -> MutexGuard<'_, Option<OutdatedValue>> {
+        self.outdated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn get_or_build<T: Any + Send + Sync, E>(
         &self,
         input_bytes: usize,
+        build: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        self.get_or_update(input_bytes, |_, _| None, build)
+    }
+
+    pub(super) fn get_or_update<T: Any + Send + Sync, E>(
+        &self,
+        input_bytes: usize,
+        update: impl FnOnce(Arc<T>, &[ChangedRecord]) -> Option<Arc<T>>,
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
         let lookup = || self.value.get().cloned()?.downcast::<T>().ok();
@@ -46,8 +127,15 @@ impl Index {
             if let Some(value) = lookup() {
                 return Ok(value);
             }
-            let value = Arc::new(build()?);
+            let outdated = self.lock_outdated().clone();
+            let updated_value =
+                outdated.and_then(|outdated| update(outdated.value.downcast::<T>().ok()?, &outdated.changes));
+            let value = match updated_value {
+                Some(value) => value,
+                None => Arc::new(build()?),
+            };
             self.value.get_or_init(|| value.clone() as AnyValue);
+            *self.lock_outdated() = None;
             Ok(value)
         })
     }

@@ -39,7 +39,7 @@ mod records;
 mod secondary_index;
 mod stored;
 
-pub use computed::ComputedCache;
+pub use computed::{ChangedRecord, ComputedCache};
 pub use draft::{Draft, DraftStep};
 pub use draft::{Plan, audit_description};
 pub use history_view::{HistoryView, MemberChanges, RecordChange};

@@ -2,7 +2,7 @@
 
 use super::{
     CorruptRecordError, Record,
-    computed::Index,
+    computed::{ChangedRecord, Index},
     record::DecryptedRecord,
     record_map::RecordMap,
     stored::{self, Layout, StoredRecord},
@@ -106,21 +106,24 @@ impl Records {
         Ok(records)
     }
 
-    /// Takes over the indexes whose inputs have not changed.
+    /// Takes over the indexes whose inputs have not changed, and those that can be updated.
     fn inherit_indexes(&self, earlier: &Self) {
-        let mut indexes = earlier.indexes().clone();
-        let new_records = self.by_name.not_in(&earlier.by_name);
-        let old_records = earlier.by_name.not_in(&self.by_name);
-        for record in new_records.into_iter().chain(old_records) {
-            match &record.content {
-                Ok(content) => {
-                    indexes.retain(|_, index| index.kinds.iter().all(|kind| *kind != content.kind));
-                }
+        let mut changes = Vec::new();
+        for (from, to, is_added) in [(earlier, self, false), (self, earlier, true)] {
+            for stored_record in from.by_name.not_in(&to.by_name) {
                 // A damaged record could be of any kind, so it counts for all.
-                Err(_) => indexes.clear(),
+                let Ok(record) = &stored_record.content else {
+                    return;
+                };
+                let record = record.clone();
+                changes.push(ChangedRecord { record, is_added });
             }
         }
-        *self.indexes() = indexes;
+        let indexes = earlier.indexes().clone();
+        *self.indexes() = indexes
+            .into_iter()
+            .filter_map(|(type_id, index)| Some((type_id, index.after(&changes)?)))
+            .collect();
     }
 
     fn indexes(&self) -> MutexGuard<'_, BTreeMap<TypeId, Arc<Index>>> {
@@ -335,13 +338,25 @@ impl Records {
         kinds: &'static [&'static str],
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let new = || Arc::new(Index::new(kinds));
-        let index = self
-            .indexes()
-            .entry(TypeId::of::<T>())
-            .or_insert_with(new)
-            .clone();
+        let index = self.shared_index(TypeId::of::<T>(), || Index::new(kinds));
         index.get_or_build(self.by_name.plaintext_bytes(), build)
+    }
+
+    /// Like [`Self::index_of`], but it first calls `update` with an earlier value and the changes of these kinds since, oldest
+    /// first. That must return what `build` would, or `None` to have it built.
+    pub fn updatable_index_of<T: Any + Send + Sync, E>(
+        &self,
+        kinds: &'static [&'static str],
+        update: impl FnOnce(Arc<T>, &[ChangedRecord]) -> Option<Arc<T>>,
+        build: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Arc<T>, E> {
+        let index = self.shared_index(TypeId::of::<T>(), || Index::updatable(kinds));
+        index.get_or_update(self.by_name.plaintext_bytes(), update, build)
+    }
+
+    fn shared_index(&self, type_id: TypeId, new: impl FnOnce() -> Index) -> Arc<Index> {
+        let mut indexes = self.indexes();
+        indexes.entry(type_id).or_insert_with(|| Arc::new(new())).clone()
     }
 
     /// Returns a value that was derived from this snapshot and cached under `key`. Calls `make` if there is
@@ -429,5 +444,40 @@ mod tests {
         assert!(!is_reused(&[&group, &policy, &record("group")]));
         assert!(!is_reused(&[&policy]));
         assert!(!is_reused(&[&group, &damaged]));
+    }
+
+    #[test]
+    fn an_updatable_index_gets_only_the_changes_of_its_kinds() {
+        // The value lists the changes that it got since it was built: `true` for an addition.
+        let index = |records: &Records| -> Vec<bool> {
+            let value = records.updatable_index_of::<Vec<bool>, Infallible>(
+                &["group"],
+                |earlier, changes| {
+                    let mut value = earlier.to_vec();
+                    value.extend(changes.iter().map(|change| change.is_added));
+                    Some(Arc::new(value))
+                },
+                || Ok(Vec::new()),
+            );
+            value.unwrap().to_vec()
+        };
+        let after = |earlier: &Records, stored: &[&StoredRecord]| {
+            let later = records(stored);
+            later.inherit_indexes(earlier);
+            later
+        };
+        let (group, policy) = (record("group"), record("policy"));
+        let first = records(&[&group, &policy]);
+        assert!(index(&first).is_empty());
+        // Nothing uses the index of this snapshot.
+        let second = after(&first, &[&group, &record("policy"), &record("group")]);
+        let third = after(&second, &[&group, &policy, &record("group")]);
+        assert_eq!(index(&third), [true, false, true]);
+        assert_eq!(index(&after(&third, &[&group])), [true, false, true, false]);
+        let damaged = StoredRecord {
+            content: Err(DecryptError::Malformed),
+            ..policy.clone()
+        };
+        assert!(index(&after(&third, &[&group, &damaged])).is_empty());
     }
 }
