@@ -315,6 +315,52 @@ impl Acl {
                 .any(|(pattern, rule)| allows(rule) && pattern.may_match_below(mount))
     }
 
+    /// Paths within a namespace that narrow the search for mounts: if [`Self::has_capability_below`] accepts a mount, then its
+    /// path starts with one of them, or one of them starts with its path.
+    pub fn mount_prefixes(&self, namespace: &NamespacePath) -> Vec<String> {
+        let AclKind::Ruled(rules) = &self.0 else {
+            return vec![String::new()];
+        };
+        let top = full_path(namespace, "");
+        let mut prefixes = Vec::new();
+        for rules in [rules].into_iter().chain(rules.case_folded_index.as_deref()) {
+            for (literal, rule) in rules.rules_for_directory(&top) {
+                if !rule.capabilities().is_empty() {
+                    let prefix = literal.strip_prefix(&*top).unwrap_or_default();
+                    prefixes.push(case_folding::unfolded_mount_prefix(prefix).to_owned());
+                }
+            }
+        }
+        prefixes
+    }
+
+    /// Whether a read without parameters is certainly allowed on every path that starts with `directory`. If not, the caller
+    /// must decide each path.
+    pub fn allows_all_reads_below(&self, namespace: &NamespacePath, directory: &str) -> bool {
+        let rules = match &self.0 {
+            AclKind::Root(root) => return is_within(root, namespace),
+            AclKind::Ruled(rules) => rules,
+        };
+        // A rule's decision does not depend on the path.
+        let request = Request {
+            namespace,
+            path: directory,
+            operation: Operation::Read,
+            parameters: Parameters::None,
+            wrap_for: None,
+        };
+        let top = full_path(namespace, directory);
+        let directory_rules = rules.rules_for_directory(&top);
+        !case_folding::may_have_name_below(directory)
+            && rules.longest_prefix(&top).is_some()
+            && directory_rules
+                .iter()
+                .all(|(_, rule)| rule.decide(&request).is_some())
+            && self
+                .second_acl()
+                .is_none_or(|acl| acl.allows_all_reads_below(namespace, directory))
+    }
+
     /// The patterns of the rules whose lists may hide keys, from the root namespace.
     pub fn filtered_patterns(&self) -> Vec<String> {
         let rules = self.rules().map(RuleIndex::by_pattern).unwrap_or_default();
@@ -501,6 +547,23 @@ impl RuleIndex {
             .iter()
             .map(|(pattern, rule)| (pattern.as_written(), rule));
         exact.chain(prefixes).chain(wildcards).collect()
+    }
+
+    /// A superset of the rules that decide a path that starts with `directory`, each with its text before any wildcard.
+    fn rules_for_directory(&self, directory: &str) -> Vec<(&str, &Rule)> {
+        let mut rules = Vec::from_iter(self.longest_prefix(directory));
+        for by_path in [&self.exact, &self.prefixes] {
+            let from = by_path.range::<str, _>((Included(directory), Unbounded));
+            let below = from.take_while(|(path, _)| path.starts_with(directory));
+            rules.extend(below.map(|(path, rule)| (path.as_str(), rule)));
+        }
+        for (pattern, rule) in &self.wildcards {
+            let literal = pattern.literal();
+            if literal.starts_with(directory) || directory.starts_with(literal) {
+                rules.push((literal, rule));
+            }
+        }
+        rules
     }
 
     fn best_pattern_match(&self, path: &str) -> Option<(Priority, &Rule)> {
@@ -1087,6 +1150,68 @@ mod tests {
             for path in paths {
                 prop_assert_eq!(acl.capabilities(&ROOT, &path), reference_capabilities(&rules, &path), "{}", path);
             }
+        }
+
+        #[test]
+        fn the_shortcuts_agree_with_single_decisions(rules in rules(), paths in proptest::collection::vec("((a|b|ab|é)/){1,3}", 9)) {
+            let texts: Vec<String> = rules
+                .iter()
+                .map(|(pattern, names)| format!("path {pattern:?} {{ capabilities = {:?} }}", names.clone().unwrap_or(vec!["deny"])))
+                .collect();
+            let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
+            let acl = acl(&texts);
+            for namespace in [NamespacePath::root(), NamespacePath::new("a").unwrap()] {
+                let allows_all = acl.allows_all_reads_below(&namespace, "b/");
+                for path in &paths {
+                    prop_assert!(is_mount_visited(&acl, &namespace, path) || !acl.has_capability_below(&namespace, path), "{}", path);
+                    let below = format!("b/{}", path.trim_end_matches('/'));
+                    let read = Request { namespace: &namespace, ..request(Read, &below) };
+                    prop_assert!(!allows_all || acl.decide(&read).is_some(), "{}", below);
+                }
+            }
+        }
+    }
+
+    fn is_mount_visited(acl: &Acl, namespace: &NamespacePath, mount: &str) -> bool {
+        let prefixes = acl.mount_prefixes(namespace);
+        prefixes
+            .iter()
+            .any(|prefix| prefix.starts_with(mount) || mount.starts_with(prefix.as_str()))
+    }
+
+    #[test]
+    fn mount_prefixes_exclude_the_mounts_that_no_rule_allows() {
+        let acl = acl(&[
+            DEFAULT,
+            r#"path "kv-7/+/app/*" { capabilities = ["read"] }"#,
+            r#"path "kv-8/*" { capabilities = ["deny"] }"#,
+            r#"path "auth/Apps/role/Web/*" { capabilities = ["read"] }"#,
+        ]);
+        let mounts = (0..100).flat_map(|number| [format!("kv-{number}/"), format!("auth/m{number}/")]);
+        let visited: Vec<String> = mounts
+            .filter(|mount| is_mount_visited(&acl, &ROOT, mount))
+            .collect();
+        assert_eq!(visited, ["kv-7/"]);
+        let folded_mount = "auth/Apps/role/WEB/";
+        assert!(acl.has_capability_below(&ROOT, folded_mount) && is_mount_visited(&acl, &ROOT, folded_mount));
+    }
+
+    #[test]
+    fn all_reads_are_allowed_only_if_no_rule_makes_an_exception() {
+        let all = r#"path "identity/*" { capabilities = ["read"] }"#;
+        let allows_all = |acl: Acl| acl.allows_all_reads_below(&ROOT, "identity/entity/id/");
+        assert!(allows_all(acl(&[DEFAULT, all])));
+        assert!(!allows_all(acl(&[DEFAULT])));
+        assert!(!allows_all(acl(&[all]).limited_by(acl(&[DEFAULT]))));
+        assert!(!acl(&[all]).allows_all_reads_below(&ROOT, "identity/entity/"));
+        for path in [
+            "identity/entity/id/x",
+            "identity/entity/id/x*",
+            "identity/entity/*",
+            "identity/+/id/x",
+        ] {
+            let exception = format!("path {path:?} {{ capabilities = [\"list\"] }}");
+            assert!(!allows_all(acl(&[all, exception.as_str()])), "{path}");
         }
     }
 

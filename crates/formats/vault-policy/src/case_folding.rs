@@ -32,6 +32,20 @@ pub(super) fn has_name(path: &str) -> bool {
     name_offset(path).is_some()
 }
 
+/// Whether a path that starts with this directory can have such a name.
+pub(super) fn may_have_name_below(directory: &str) -> bool {
+    let mut prefixes = NAMES.into_iter().chain(NESTED_NAMES.map(|(prefix, _)| prefix));
+    prefixes.any(|prefix| prefix.starts_with(directory) || directory.starts_with(prefix))
+}
+
+/// The start of a path that folding cannot have changed in a mount's path. Only that of an auth mount can have such a name, and
+/// only after its first segment.
+pub(super) fn unfolded_mount_prefix(path: &str) -> &str {
+    const AUTH: &str = "auth/";
+    let slash = path.strip_prefix(AUTH).and_then(|rest| rest.find('/'));
+    slash.map_or(path, |slash| &path[..=AUTH.len() + slash])
+}
+
 /// Lowercases the name in a full path. A rule's path may start with any namespace, and a `+` may stand for
 /// any segment.
 pub(super) fn fold_case(path: &str) -> Cow<'_, str> {

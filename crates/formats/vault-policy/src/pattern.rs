@@ -108,9 +108,13 @@ impl Wildcards {
         format!("{}{star}", self.text)
     }
 
+    /// The text before the first `+`, with which every match starts.
+    pub(super) fn literal(&self) -> &str {
+        &self.text[..self.weight.literal_bytes]
+    }
+
     pub(super) fn matches(&self, path: &str) -> bool {
-        let literal = &self.text.as_bytes()[..self.weight.literal_bytes];
-        if !path.as_bytes().starts_with(literal) {
+        if !path.starts_with(self.literal()) {
             return false;
         }
         let mut parts = path.split('/');
