@@ -5,7 +5,7 @@ use super::{
     call::{Call, query_flag},
     errors::NativeError,
 };
-use conclave_api::query::Query;
+use conclave_api::{query::Query, token_auth::MountPrefixes};
 use conclave_identity::PreconditionGranularity;
 use conclave_proto::messages::ErrorCode;
 use conclave_service::{
@@ -56,20 +56,22 @@ impl MountFilter {
         }
     }
 
-    /// The selected mounts at or below `top`, ordered by namespace and path.
+    /// The selected mounts at or below `top`, ordered by namespace and path. With a token's `prefixes`, mounts that it cannot
+    /// use may be left out.
     pub(super) async fn select(
         &self,
         call: &Call,
         top: &Namespace,
+        prefixes: Option<&MountPrefixes>,
     ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
         let (app, deadline) = (&call.app, call.app.deadline());
         let mut mounts = Vec::new();
         if !matches!(self, Self::Descendants | Self::OnePerDescendant) {
-            mounts = self.select_in(call, top).await?;
+            mounts = self.select_in(call, top, prefixes).await?;
         }
         if !matches!(self, Self::Named { accessors, .. } if accessors.is_empty()) {
             for namespace in app.mounts.namespaces(top, deadline).await? {
-                mounts.extend(self.select_in(call, &namespace).await?);
+                mounts.extend(self.select_in(call, &namespace, prefixes).await?);
             }
         }
         if let Self::Named { paths, .. } = self {
@@ -93,10 +95,18 @@ impl MountFilter {
         &self,
         call: &Call,
         namespace: &Namespace,
+        prefixes: Option<&MountPrefixes>,
     ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
         let (mounts, deadline) = (&call.app.mounts, call.app.deadline());
         match self {
-            Self::All | Self::Descendants => mounts.all(namespace, deadline).await,
+            Self::All | Self::Descendants => match prefixes {
+                Some(prefixes) => {
+                    mounts
+                        .overlapping(namespace, prefixes(&namespace.path), deadline)
+                        .await
+                }
+                None => mounts.all(namespace, deadline).await,
+            },
             Self::Named { accessors, .. } if accessors.is_empty() => Ok(Vec::new()),
             Self::Named { accessors, .. } => {
                 let by_accessor = mounts.by_accessor(namespace, deadline).await?;

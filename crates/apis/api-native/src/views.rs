@@ -5,7 +5,7 @@ use super::{
     errors::NativeError,
     mount_filter::MountFilter,
 };
-use conclave_api::token_auth::PolicyReader;
+use conclave_api::token_auth::{MountPrefixes, PolicyReader};
 use conclave_audit::Subject;
 use conclave_cluster::model::Action;
 use conclave_identity::PreconditionGranularity;
@@ -145,7 +145,7 @@ async fn check_against_mounts(
 ) -> Result<(), NativeError> {
     let policy_access = &call.app.policy_access;
     wait_for_current_mounts(call).await?;
-    let Some((top, mut mounts)) = mounts_below(call, Some(namespace), &MountFilter::All).await? else {
+    let Some((top, mut mounts)) = mounts_below(call, Some(namespace), &MountFilter::All, None).await? else {
         validation.warnings = Some(Vec::new());
         validation.unchecked = policy_access.rules_outside(text, Vec::new());
         return Ok(());
@@ -199,7 +199,12 @@ async fn visible_mounts(call: &Call, filter: &MountFilter) -> Result<Vec<Arc<Loc
             .await
             .into());
     }
-    let Some((_, mut mounts)) = mounts_below(call, request.namespace.as_deref(), filter).await? else {
+    let prefixes = match token {
+        Some(token) if !sees_all_mounts(call) => Some(token.mount_prefixes().await?),
+        _ => None,
+    };
+    let path = request.namespace.as_deref();
+    let Some((_, mut mounts)) = mounts_below(call, path, filter, prefixes.as_deref()).await? else {
         return Ok(Vec::new());
     };
     retain_usable(call, &mut mounts).await?;
@@ -232,6 +237,7 @@ async fn mounts_below(
     call: &Call,
     path: Option<&str>,
     filter: &MountFilter,
+    prefixes: Option<&MountPrefixes>,
 ) -> Result<Option<(Namespace, Vec<Arc<LocatedMount>>)>, NativeError> {
     let Some(top) = find_namespace(call, path).await? else {
         return if sees_all_mounts(call) {
@@ -240,7 +246,7 @@ async fn mounts_below(
             Ok(None)
         };
     };
-    let mounts = filter.select(call, &top).await?;
+    let mounts = filter.select(call, &top, prefixes).await?;
     Ok(Some((top, mounts)))
 }
 

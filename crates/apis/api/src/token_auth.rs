@@ -81,6 +81,11 @@ pub trait AdmittedToken: Send + Sync {
         mounts: &'a mut Vec<Arc<LocatedMount>>,
     ) -> BoxFuture<'a, Result<(), OperationError>>;
 
+    /// Narrows the search for the mounts that [`Self::retain_usable`] keeps. It does not replace that check.
+    fn mount_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
+        Box::pin(async { Ok(Box::new(|_: &NamespacePath| vec![String::new()]) as Box<MountPrefixes>) })
+    }
+
     /// Like [`Self::retain_usable`], and also keeps the mounts of the namespaces whose mounts the token may list.
     fn retain_known<'a>(
         &'a self,
@@ -115,6 +120,9 @@ pub type NameFilter = dyn Fn(&mut Vec<String>) + Send + Sync;
 
 /// Accepts or rejects a path in a namespace.
 pub type PathFilter = dyn Fn(&NamespacePath, &str) -> bool + Send + Sync;
+
+/// Returns paths within a namespace. Each mount that a token can use there contains one of them, or starts with one.
+pub type MountPrefixes = dyn Fn(&NamespacePath) -> Vec<String> + Send + Sync;
 
 /// A caller who reads policies.
 pub struct PolicyReader {

@@ -28,11 +28,15 @@ pub(super) async fn mounts(call: PublicCall) -> Result<ApiResponse, VaultError> 
     let mut secret_mounts = Map::new();
     let mut auth_mounts = Map::new();
     let (namespace, deadline) = (&address.namespace, app.deadline());
-    let candidates = if bearer.is_some() {
-        app.mounts.all(namespace, deadline).await?
-    } else {
-        app.mounts.public_mounts(namespace, deadline).await?
-    };
+    let mut candidates = app.mounts.public_mounts(namespace, deadline).await?;
+    if let Some(bearer) = &bearer {
+        let mut prefixes = match bearer.acl() {
+            Some(acl) => acl.mount_prefixes(&namespace.path),
+            None => vec![String::new()],
+        };
+        prefixes.extend(candidates.iter().map(|public_mount| public_mount.path.clone()));
+        candidates = app.mounts.overlapping(namespace, prefixes, deadline).await?;
+    }
     for located_mount in candidates {
         let is_public = located_mount.mount.config.listing_visibility == "unauth";
         let view = match &bearer {

@@ -13,7 +13,9 @@ use crate::{
 };
 use conclave_api::{
     AppState,
-    token_auth::{AdmittedToken, PathFilter, PolicyReader, SecretAccess, TokenLeases, TokenScope},
+    token_auth::{
+        AdmittedToken, MountPrefixes, PathFilter, PolicyReader, SecretAccess, TokenLeases, TokenScope,
+    },
 };
 use conclave_cluster::model::Action;
 use conclave_identity::{AuthzPreconditions, PreconditionGranularity};
@@ -113,6 +115,17 @@ impl AdmittedToken for NativeToken {
         }))
     }
 
+    fn mount_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
+        Box::pin(async move {
+            let acl = self.current_acl().await?;
+            let prefixes = move |namespace: &NamespacePath| match &acl {
+                Some(acl) => acl.mount_prefixes(namespace),
+                None => vec![String::new()],
+            };
+            Ok(Box::new(prefixes) as Box<MountPrefixes>)
+        })
+    }
+
     fn retain_known<'a>(
         &'a self,
         mounts: &'a mut Vec<Arc<LocatedMount>>,
@@ -181,16 +194,24 @@ impl NativeToken {
         mounts: &mut Vec<Arc<LocatedMount>>,
         is_kept: fn(&Acl, &LocatedMount) -> bool,
     ) -> Result<(), OperationError> {
-        let Some(PresentedToken { token, namespace, .. }) = &self.presented_token else {
-            return Ok(());
-        };
-        if !token.content.is_root() {
-            let (app, granularity) = (&self.app, PreconditionGranularity::Namespaces);
-            let (acl, _) =
-                policies::acl_for_token(app, namespace, &token.content, granularity, app.deadline()).await?;
+        if let Some(acl) = self.current_acl().await? {
             mounts.retain(|located_mount| is_kept(&acl, located_mount));
         }
         Ok(())
+    }
+
+    /// The token's ACL in this node's applied state. `None` for a root token.
+    async fn current_acl(&self) -> Result<Option<Arc<Acl>>, OperationError> {
+        let Some(PresentedToken { token, namespace, .. }) = &self.presented_token else {
+            return Ok(None);
+        };
+        if token.content.is_root() {
+            return Ok(None);
+        }
+        let (app, granularity) = (&self.app, PreconditionGranularity::Namespaces);
+        let (acl, _) =
+            policies::acl_for_token(app, namespace, &token.content, granularity, app.deadline()).await?;
+        Ok(Some(acl))
     }
 
     async fn authorize_policy_request(

@@ -3,7 +3,10 @@
 //! The grants are derived again whenever the request is reauthorized, so the service layer sees a revocation or a policy
 //! change as it sees a change of a device's tags.
 
-use super::{AUDIT_PATH, OPERATE_PATH, kv_mounts, locate, visible_names::VisibleNames};
+use super::{
+    AUDIT_PATH, OPERATE_PATH, is_kv, locate,
+    visible_names::{ViewedMounts, VisibleNames},
+};
 use crate::{
     address::RequestTarget,
     authorize::{
@@ -16,7 +19,7 @@ use conclave_cluster::model::Action;
 use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
 use conclave_service::{
     leases::{Lease, Token},
-    mounts::Namespace,
+    mounts::{LocatedMount, Namespace},
     operations::{Caller, OperationError},
 };
 use conclave_types::{
@@ -25,8 +28,14 @@ use conclave_types::{
 };
 use conclave_vault_policy::{Acl, Operation};
 use futures::future::BoxFuture;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
 use tokio::time::Instant;
+
+/// Up to this many mounts are checked in advance. With more, a request checks only those whose secrets it examines.
+const CHECKED_MOUNTS_MAX: usize = 64;
 
 /// Gives `caller` the grants of its token. `presented_token` is `None` for the root token of a development cluster. `listed_store` is the
 /// store of [`TokenScope::Listing`].
@@ -178,22 +187,42 @@ impl GrantRules {
 
     /// The listed names, and `info` on those whose metadata is readable. No grants at all if the token has no capability in any mount concerned.
     async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
-        let mut mounts = Vec::new();
+        let (mut mounts, mut namespaces) = (Vec::new(), Vec::new());
         if self.scope == TokenScope::Listing {
             mounts.extend(locate(&self.app, &self.listed_store, deadline).await?);
         } else {
-            let mut namespaces = self.app.mounts.namespaces(&self.namespace, deadline).await?;
-            namespaces.push(self.namespace.clone());
-            for namespace in &namespaces {
-                mounts.extend(kv_mounts(&self.app, namespace, deadline).await?);
+            let mut all_namespaces = self.app.mounts.namespaces(&self.namespace, deadline).await?;
+            all_namespaces.push(self.namespace.clone());
+            for namespace in all_namespaces {
+                let prefixes = acl.mount_prefixes(&namespace.path);
+                let mut candidates = self
+                    .app
+                    .mounts
+                    .overlapping(&namespace, prefixes, deadline)
+                    .await?;
+                candidates.retain(|mount| is_kv(mount.mount.engine));
+                if !candidates.is_empty() {
+                    mounts.append(&mut candidates);
+                    namespaces.push(namespace);
+                }
             }
         }
-        mounts.retain(|located_mount| {
-            acl.has_capability_below(&located_mount.namespace.path, &located_mount.path)
-        });
-        if mounts.is_empty() {
+        let is_usable =
+            |mount: &Arc<LocatedMount>| acl.has_capability_below(&mount.namespace.path, &mount.path);
+        if !mounts.iter().any(is_usable) {
             return Ok(Grants::none());
         }
+        let mounts = if mounts.len() <= CHECKED_MOUNTS_MAX {
+            mounts.retain(is_usable);
+            ViewedMounts::Usable(mounts.into_iter().map(|mount| (mount.store(), mount)).collect())
+        } else {
+            let mut by_home = BTreeMap::new();
+            for namespace in namespaces {
+                let by_accessor = self.app.mounts.by_accessor(&namespace, deadline).await?;
+                by_home.insert(namespace.home, by_accessor);
+            }
+            ViewedMounts::Unchecked(by_home)
+        };
         let names = Arc::new(VisibleNames::new(acl.clone(), mounts));
         let (rules, is_stream) = (names.clone(), self.scope == TokenScope::ChangeStream);
         // A stream has no directory to start from, so it shows only what a listing of the whole mount shows.

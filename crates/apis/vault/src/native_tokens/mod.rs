@@ -138,17 +138,23 @@ impl TokenAuthenticator for NativeTokens {
     }
 }
 
-/// The KV mounts of a namespace, in this node's applied state.
-async fn kv_mounts(
-    app: &AppState,
-    namespace: &Namespace,
-    deadline: Instant,
-) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    app.mounts.of_type(namespace, is_kv, deadline).await
-}
-
 fn is_kv(engine: Engine) -> bool {
     matches!(engine, Engine::KvV1 | Engine::KvV2)
+}
+
+type MountsByAccessor = HashMap<String, Arc<LocatedMount>>;
+
+/// The KV mount that has a store, among the mounts of one namespace.
+fn kv_mount_of<'m>(mounts: &'m MountsByAccessor, store: &StorePath) -> Option<&'m Arc<LocatedMount>> {
+    // Every other store is named by its mount's accessor.
+    let accessor = if *store == StorePath::setec() {
+        DEFAULT_ACCESSOR
+    } else {
+        store.store.as_str()
+    };
+    mounts
+        .get(accessor)
+        .filter(|located_mount| is_kv(located_mount.mount.engine) && located_mount.store() == *store)
 }
 
 /// Where a store is mounted, in this node's applied state. The default mount may have been moved.
@@ -157,17 +163,7 @@ async fn locate(
     store: &StorePath,
     deadline: Instant,
 ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
-    // Every other store is named by its mount's accessor.
-    let accessor = if *store == StorePath::setec() {
-        DEFAULT_ACCESSOR
-    } else {
-        store.store.as_str()
-    };
-    let find = |mounts: Arc<HashMap<String, Arc<LocatedMount>>>| {
-        let located_mount = mounts.get(accessor).cloned();
-        located_mount
-            .filter(|located_mount| is_kv(located_mount.mount.engine) && located_mount.store() == *store)
-    };
+    let find = |mounts: Arc<MountsByAccessor>| kv_mount_of(&mounts, store).cloned();
     let root = Namespace::root();
     if let Some(located_mount) = find(app.mounts.by_accessor(&root, deadline).await?) {
         return Ok(Some(located_mount));

@@ -3,12 +3,12 @@
 //! A token finds a name by listing each directory on the way to it. It can pass through a directory that it may not list only
 //! to a subdirectory that its own policies name, as `secret/metadata/web/*` names `web/`.
 
-use super::is_addressable;
+use super::{MountsByAccessor, is_addressable, kv_mount_of};
 use crate::paths::is_clean_segment;
 use conclave_service::mounts::{Engine, LocatedMount};
 use conclave_types::{
     grants::{ListRules, ListWalk},
-    name::{FullName, StorePath},
+    name::{FullName, NamespacePath, StorePath},
 };
 use conclave_vault_policy::{Acl, NamedDirectories, Operation, Parameters, Request};
 use std::{collections::BTreeMap, sync::Arc};
@@ -17,7 +17,15 @@ use std::{collections::BTreeMap, sync::Arc};
 pub(super) struct VisibleNames {
     acl: Arc<Acl>,
     named_directories: NamedDirectories,
-    mounts: BTreeMap<StorePath, Arc<LocatedMount>>,
+    mounts: ViewedMounts,
+}
+
+/// The KV mounts of a [`VisibleNames`].
+pub(super) enum ViewedMounts {
+    /// Mounts in which the token has a capability.
+    Usable(BTreeMap<StorePath, Arc<LocatedMount>>),
+    /// All mounts of some namespaces, by their storage paths. The token's capability is checked at each use.
+    Unchecked(BTreeMap<NamespacePath, Arc<MountsByAccessor>>),
 }
 
 /// What a list of a directory does with one of its keys.
@@ -29,20 +37,29 @@ enum KeyVisibility {
 }
 
 impl VisibleNames {
-    pub(super) fn new(acl: Arc<Acl>, mounts: Vec<Arc<LocatedMount>>) -> Self {
-        let entries = mounts
-            .into_iter()
-            .map(|located_mount| (located_mount.store(), located_mount));
+    pub(super) fn new(acl: Arc<Acl>, mounts: ViewedMounts) -> Self {
         Self {
             named_directories: NamedDirectories::of(&acl),
             acl,
-            mounts: entries.collect(),
+            mounts,
+        }
+    }
+
+    /// The mount of a store, if the token has a capability in it.
+    fn mount(&self, store: &StorePath) -> Option<&Arc<LocatedMount>> {
+        match &self.mounts {
+            ViewedMounts::Usable(mounts) => mounts.get(store),
+            ViewedMounts::Unchecked(namespaces) => {
+                let mount = kv_mount_of(namespaces.get(&store.namespace)?, store)?;
+                let is_usable = self.acl.has_capability_below(&mount.namespace.path, &mount.path);
+                is_usable.then_some(mount)
+            }
         }
     }
 
     /// Whether a list of the secret's own directory shows it, and the token may read its metadata.
     pub(super) fn shows_metadata(&self, secret: &FullName) -> bool {
-        let Some(located_mount) = self.mounts.get(&secret.store_path()) else {
+        let Some(located_mount) = self.mount(&secret.store_path()) else {
             return false;
         };
         let path = metadata_path(located_mount, secret.name.as_str());
@@ -67,7 +84,7 @@ impl VisibleNames {
 
 impl ListRules for VisibleNames {
     fn allows_list(&self, store: &StorePath, directory: &str) -> bool {
-        self.mounts.get(store).is_some_and(|located_mount| {
+        self.mount(store).is_some_and(|located_mount| {
             let path = metadata_path(located_mount, directory);
             has_path(directory)
                 && self
@@ -80,7 +97,7 @@ impl ListRules for VisibleNames {
     fn walk(&self, secret: &FullName, start_bytes: usize) -> ListWalk {
         let (mut walk, name) = (ListWalk::default(), secret.name.as_str());
         let (start, rest) = name.split_at(start_bytes);
-        let Some(located_mount) = self.mounts.get(&secret.store_path()).filter(|_| has_path(start)) else {
+        let Some(located_mount) = self.mount(&secret.store_path()).filter(|_| has_path(start)) else {
             return walk;
         };
         let path = metadata_path(located_mount, name);
