@@ -98,14 +98,13 @@ impl UsageSnapshot {
         filter: &dyn Fn(&FullName) -> bool,
     ) -> Result<WatchedSecrets, UsageError> {
         let view = &self.storage.view;
-        let mut chosen = view.secrets(None, SCANNED_SECRETS_MAX + 1)?;
-        let mut is_exhaustive = chosen.len() <= SCANNED_SECRETS_MAX;
-        // Those rows include registry records, such as roles and entities, and the secrets of other stores.
-        let mut chosen_ids = None;
-        if !is_exhaustive {
-            chosen_ids = self.ids_if_few(stores)?;
-            is_exhaustive = chosen_ids.is_some();
-        }
+        let mut chosen_ids = self.ids_if_few(stores)?;
+        // These rows include registry records, such as roles and entities, and the secrets of other stores.
+        let mut chosen = match chosen_ids {
+            Some(_) => Vec::new(),
+            None => view.secrets(None, SCANNED_SECRETS_MAX + 1)?,
+        };
+        let is_exhaustive = chosen.len() <= SCANNED_SECRETS_MAX;
         let mut watched = WatchedSecrets {
             secrets: Vec::new(),
             chosen_ms: self.now_ms(),

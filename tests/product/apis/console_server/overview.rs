@@ -1,7 +1,11 @@
 //! `GET overview`.
 
 use super::{Page, one_node, staff_token, texts};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, requests::audit, vault::Vault};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually,
+    requests::{audit, metric},
+    vault::Vault,
+};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
@@ -17,6 +21,95 @@ async fn put_with_metadata(root: &Vault, name: &str, metadata: Value) {
 
 fn rotate_every(interval: &str) -> Value {
     json!({"custom_metadata": {"rotate_every": interval}})
+}
+
+/// The fewest rows that one of several overviews reads. The repetition excludes background work.
+async fn rows_read(cluster: &TestCluster, page: &Page) -> u64 {
+    let total = async || metric(cluster, 0, "conclave_state_rows_read_total").await as u64;
+    let mut fewest = u64::MAX;
+    for _ in 0..3 {
+        let before = total().await;
+        overview(page).await;
+        fewest = fewest.min(total().await - before);
+    }
+    fewest
+}
+
+/// Enables the KV mounts `kv-0`, `kv-1` and so on.
+async fn enable_mounts(root: &Vault, count: usize) {
+    for number in 0..count {
+        let (path, mount) = (format!("sys/mounts/kv-{number}"), json!({"type": "kv-v2"}));
+        root.post(&path, mount).await.expect(204);
+    }
+}
+
+async fn log_in_with_policy(cluster: &TestCluster, name: &str, policy: &str) -> Page {
+    let root = Vault::root(cluster);
+    root.write_policy(name, policy).await;
+    let (token, _) = root.create_token(json!({"policies": [name]})).await;
+    Page::log_in(cluster, token.token()).await
+}
+
+#[tokio::test]
+async fn an_overview_reads_no_rows_for_empty_mounts() {
+    const MOUNT_COUNT: usize = 200;
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    root.put("app/new", json!({"a": "b"})).await;
+    let page = log_in_with_policy(&cluster, "all", r#"path "*" { capabilities = ["read", "list"] }"#).await;
+    let baseline = rows_read(&cluster, &page).await;
+    enable_mounts(&root, MOUNT_COUNT).await;
+    let rows = rows_read(&cluster, &page).await;
+    assert!(
+        rows < baseline + MOUNT_COUNT as u64 / 2,
+        "{baseline} rows, then {rows}"
+    );
+    assert_eq!(
+        texts(&overview(&page).await["recent"], "path"),
+        ["secret/app/new"]
+    );
+}
+
+#[tokio::test]
+async fn among_many_mounts_the_overview_the_search_and_the_list_follow_the_policies() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    enable_mounts(&root, 80).await;
+    for mount in ["kv-1", "kv-10", "kv-2", "secret"] {
+        let path = format!("{mount}/data/x");
+        root.post(&path, json!({"data": {"a": "b"}})).await.expect(200);
+    }
+    let rule = |path: &str| format!("path {path:?} {{ capabilities = [\"read\", \"list\"] }}\n");
+    let denial = r#"path "kv-2/*" { capabilities = ["deny"] }"#;
+    for (name, policy, mount_count, expected) in [
+        ("one", rule("kv-1/+/*"), 1, vec!["kv-1/x"]),
+        ("some", rule("kv-1*"), 11, vec!["kv-1/x", "kv-10/x"]),
+        (
+            "most",
+            rule("*") + denial,
+            80,
+            vec!["kv-1/x", "kv-10/x", "secret/x"],
+        ),
+    ] {
+        let page = log_in_with_policy(&cluster, name, &policy).await;
+        let search = page
+            .post("/conclave/v1/store/search", json!({"query": "x"}))
+            .await;
+        let (search, overview) = (search.expect(200).json(), overview(&page).await);
+        for secrets in [&search["matches"], &overview["recent"]] {
+            let mut paths = texts(secrets, "path");
+            paths.sort_unstable();
+            assert_eq!(paths, expected, "{name}");
+        }
+        let list = page
+            .post("/conclave/v1/mounts/list", json!({}))
+            .await
+            .expect(200)
+            .json();
+        let paths = texts(&list["mounts"], "path");
+        let is_kv = |path: &&str| path.starts_with("kv-") || *path == "secret/";
+        assert_eq!(paths.into_iter().filter(is_kv).count(), mount_count, "{name}");
+    }
 }
 
 #[tokio::test]

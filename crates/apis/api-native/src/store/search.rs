@@ -5,6 +5,7 @@ use crate::{
     audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
+    mount_filter::MountFilter,
 };
 use conclave_catalog::index::{FuzzyQuery, SearchedStore};
 use conclave_cluster::model::Version;
@@ -15,6 +16,9 @@ use conclave_service::{
 };
 use conclave_types::grants::{Action as Right, Grants};
 use std::sync::Arc;
+
+/// With up to this many mounts, the empty ones cost little. An overview then does not wait for the name index.
+const UNFILTERED_MOUNTS_MAX: usize = 64;
 
 pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeError> {
     let request: SearchSecrets = call.parse_body()?;
@@ -59,9 +63,13 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
     Ok(Json(response))
 }
 
-/// The KV mounts that the caller may reach, and the caller as whom to list them.
+/// The KV mounts that the caller may reach, and the caller as whom to list them. Empty mounts may be left out.
 pub(super) async fn searchable_mounts(call: &Call) -> Result<(Caller, Vec<Arc<LocatedMount>>), NativeError> {
     let (mut caller, mut mounts) = (call.caller.clone(), kv_mounts(call).await?);
+    if mounts.len() > UNFILTERED_MOUNTS_MAX {
+        let (operations, deadline) = (&call.app.operations, call.app.deadline());
+        mounts = operations.mounts_with_secrets(&caller, mounts, deadline).await?;
+    }
     // The grants decide about each name. Dropping unreachable mounts only saves time.
     match call.credential.token() {
         Some(token) => token.retain_usable(&mut mounts).await?,
@@ -72,15 +80,16 @@ pub(super) async fn searchable_mounts(call: &Call) -> Result<(Caller, Vec<Arc<Lo
     Ok((caller, mounts))
 }
 
-/// The KV mounts of all namespaces, as of a read barrier.
+/// The KV mounts of all namespaces, as of a read barrier, without those that no rule of the caller's token reaches.
 async fn kv_mounts(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
     let (app, deadline, root) = (&call.app, call.app.deadline(), Namespace::root());
     app.sealer.keyring_by(deadline).await?;
     app.cluster.read_barrier(deadline).await?;
-    let mut mounts = app.mounts.all(&root, deadline).await?;
-    for namespace in app.mounts.namespaces(&root, deadline).await? {
-        mounts.extend(app.mounts.all(&namespace, deadline).await?);
-    }
+    let prefixes = match call.credential.token() {
+        Some(token) => Some(token.mount_prefixes().await?),
+        None => None,
+    };
+    let mut mounts = MountFilter::All.select(call, &root, prefixes.as_deref()).await?;
     mounts.retain(|mount| matches!(mount.mount.engine, Engine::KvV1 | Engine::KvV2));
     Ok(mounts)
 }

@@ -277,6 +277,26 @@ impl NameIndex {
         })
     }
 
+    /// Updates the index and returns the items whose stores have a secret, even a soft-deleted one. A name that cannot be
+    /// decrypted could be in any store, so no item is left out then. The first call may read the whole state.
+    pub fn with_secrets<T: Clone>(
+        &self,
+        items: &[T],
+        store_of: impl Fn(&T) -> StorePath,
+    ) -> Result<QueryResult<Vec<T>>, IndexError> {
+        let (mut found, mut is_complete) = (Vec::new(), true);
+        for batch in items.chunks(Self::SCAN_BATCH) {
+            let state = self.current()?;
+            is_complete &= state.is_complete();
+            for item in batch {
+                if !is_complete || state.names.present(&store_of(item)).is_some() {
+                    found.push(item.clone());
+                }
+            }
+        }
+        Ok(QueryResult { found, is_complete })
+    }
+
     /// Drops all names. The next query rebuilds the index.
     pub fn forget(&self) {
         self.lock().clear();

@@ -6,6 +6,7 @@ use super::{
     call::{AuditedRead, Call},
     fair_semaphore::FairPermit,
 };
+use crate::mounts::LocatedMount;
 use conclave_audit::Subject;
 use conclave_catalog::index::{
     DirectoryListing, FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage,
@@ -17,7 +18,7 @@ use conclave_types::{
     grants::{Action as Right, Grants, PrincipalKind},
     name::{Folder, FullName, StorePath},
 };
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use std::{any::Any, ops::Deref, sync::Arc};
 use tokio::time::{Instant, timeout_at};
 
@@ -275,6 +276,25 @@ impl Operations {
             .read_whole_index(caller, (applied_index, now_ms), deadline, read)
             .await?;
         Ok(page)
+    }
+
+    /// Leaves out the mounts that have no secret in this node's applied state. It checks no permission and audits nothing, so
+    /// the result must only narrow a search.
+    pub fn mounts_with_secrets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        mounts: Vec<Arc<LocatedMount>>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<Arc<LocatedMount>>, OperationError>> {
+        let read =
+            move |index: &NameIndex, _: &Grants, _: u64| index.with_secrets(&mounts, |mount| mount.store());
+        let view = self.cluster.view();
+        let position = (view.applied_index().unwrap_or(0), view.time_ms());
+        async move {
+            let (mounts, _) = self.read_whole_index(caller, position, deadline, read).await?;
+            Ok(mounts)
+        }
+        .boxed()
     }
 
     /// Audits the listing and then reads the name index. `read` gets the caller's grants and the state time
