@@ -125,6 +125,10 @@ pub fn show_application(api: Api, request: ApplicationRequest) -> Running<Applic
 impl RoleMount {
     /// A role's cursor, if the role matches `search` and follows the cursor `after`.
     fn cursor_if_match(&self, name: &str, search: &str, after: &str) -> Option<String> {
+        // Only a text with a slash can be a path.
+        if !name.contains(search) && !search.contains('/') {
+            return None;
+        }
         let path = format!("{}{name}", self.directory);
         let cursor = format!("{name} {path}");
         let is_match = name.contains(search) || path.to_lowercase() == search;

@@ -212,6 +212,9 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
     call.audit_lookup("all vault entities").await?;
     let acl = search::current_acl(call).await?;
     let bounds = SearchBounds::begin(call, acl.as_deref())?;
+    // No ID needs a decision of its own if the caller may read them all.
+    let acl =
+        acl.filter(|acl| !acl.allows_all_reads_below(&call.address.namespace.path, "identity/entity/id/"));
     let people = People::of(&call.app, &call.address.namespace).await?;
     let may_read = |id: &str| {
         acl.as_ref().is_none_or(|acl| {
