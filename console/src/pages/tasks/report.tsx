@@ -193,7 +193,9 @@ export function StateBanner(props: { status: SetupStatus; editHref: string; onRe
     case "incomplete":
       return (
         <Banner tone="warning" title="The setup is incomplete" action={button({ href: props.editHref })}>
-          A task was interrupted, or one of its objects was deleted. Save the same settings again to finish it.
+          {props.status.objects?.some(({ kind, state }) => kind === "mount" && state === "missing")
+            ? "A mount was moved or deleted. Change the access to its new path, or take that access away."
+            : "A task was interrupted, or one of its objects was deleted. Save the same settings again to finish it."}
         </Banner>
       );
     case "removing":

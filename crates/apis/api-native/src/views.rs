@@ -335,6 +335,9 @@ fn to_mount_description(mount: &LocatedMount) -> MountDescription {
     description.is_default = mount.mount.is_setec();
     description.repeated_read_window =
         Some(mount.mount.config.repeated_read_window).filter(|window_s| *window_s > 0);
+    if let Some(moved) = &mount.mount.moved {
+        description.former_paths = moved.earlier_paths.iter().chain([&moved.from]).cloned().collect();
+    }
     description
 }
 

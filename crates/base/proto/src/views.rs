@@ -110,6 +110,9 @@ pub struct MountDescription {
     /// For how many seconds a caller's repeated reads are only counted in the audit log. `None`: each read has an entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeated_read_window: Option<u32>,
+    /// The paths in the namespace from which it was moved, oldest first. Very old ones can be missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_paths: Vec<String>,
 }
 
 impl MountDescription {

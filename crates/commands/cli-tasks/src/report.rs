@@ -189,21 +189,25 @@ pub(crate) fn listed_state(status: &SetupStatus) -> String {
     }
 }
 
-/// The objects of a setup, and what to do unless it is complete. `finish` and `remove` are the commands for that.
-pub(crate) fn status_text(status: &SetupStatus, finish: &str, remove: &str) -> String {
+pub(crate) fn objects_table(status: &SetupStatus) -> String {
     let rows = status
         .objects
         .iter()
         .map(|object| [object.kind.clone(), object.path.clone(), state_name(object.state)]);
-    let objects = table(["OBJECT", "PATH", "STATE"], &rows.collect::<Vec<_>>());
+    table(["OBJECT", "PATH", "STATE"], &rows.collect::<Vec<_>>())
+}
+
+/// The objects of a setup, and what to do unless it is complete. `finish` and `remove` are the command lines for that.
+pub(crate) fn status_text(status: &SetupStatus, finish: &str, remove: &str) -> String {
+    let objects = objects_table(status);
     match status.state {
         SetupState::Complete => objects,
-        SetupState::Incomplete => format!("{objects}\n\nIt is incomplete. `conclave {finish}` finishes it."),
+        SetupState::Incomplete => format!("{objects}\n\nIt is incomplete. `{finish}` finishes it."),
         SetupState::Removing => {
-            format!("{objects}\n\nIts removal was interrupted. `conclave {remove}` finishes it.")
+            format!("{objects}\n\nIts removal was interrupted. `{remove}` finishes it.")
         }
         SetupState::Edited => format!(
-            "{objects}\n\nIt was edited outside this command, so the settings above may not be what applies. `conclave {finish}` \
+            "{objects}\n\nIt was edited outside this command, so the settings above may not be what applies. `{finish}` \
              says how to continue. Removals still work."
         ),
     }

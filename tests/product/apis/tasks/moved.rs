@@ -119,3 +119,58 @@ async fn a_list_reports_that_mounts_could_not_be_checked() {
         );
     }
 }
+
+/// Runs the commands that `show` prints on lines of their own.
+async fn paste_advice(fixture: &Fixture, show: &str) {
+    let output = fixture.run(show).await;
+    let commands = output.lines().filter_map(|line| line.strip_prefix("conclave "));
+    for line in commands.filter(|line| line.contains(" update ")) {
+        let mut words = Vec::new();
+        for (index, part) in line.trim_end_matches(" &&").split('\'').enumerate() {
+            match index % 2 {
+                0 => words.extend(part.split_whitespace()),
+                _ => words.push(part),
+            }
+        }
+        let mut command = fixture.command(&fixture.root, words[0]);
+        let result = command.args(&words[1..]).output().await.expect("it runs");
+        assert!(result.status.success(), "{line}: {result:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_printed_commands_follow_moved_mounts() {
+    let fixture = Fixture::start().await;
+    let root = &fixture.root;
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    for (path, kind) in [("old", "kv-v2"), ("keys", "transit"), ("gone", "kv-v2")] {
+        root.post(&format!("eu/sys/mounts/{path}"), json!({"type": kind}))
+            .await
+            .expect(204);
+    }
+    for (noun, login) in [("team", ""), ("app", " --approle")] {
+        let access = "--mount old --read / --write d/ --read-secret d/s";
+        fixture
+            .run(&format!("{noun} create a {access}{login} --namespace eu"))
+            .await;
+        let access = "--use keys/encrypt/k --read eu/gone//x/";
+        fixture
+            .run(&format!("{noun} update a {access} --namespace eu"))
+            .await;
+    }
+    for (from, to) in [("old", "interim"), ("interim", "new"), ("keys", "transit")] {
+        root.post("eu/sys/remount", json!({"from": from, "to": to}))
+            .await
+            .expect(200);
+    }
+    root.delete("eu/sys/mounts/gone").await.expect(204);
+    for noun in ["team", "app"] {
+        paste_advice(&fixture, &format!("{noun} show a --namespace eu")).await;
+        let list = fixture.run(&format!("{noun} list --namespace eu")).await;
+        assert_contains(
+            &list,
+            "  read eu/new//, write eu/new//d/, read-secret eu/new//d/s, use transit/encrypt/k  ",
+        );
+        assert_contains(&list, "  complete");
+    }
+}

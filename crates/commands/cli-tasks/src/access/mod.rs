@@ -1,9 +1,11 @@
 //! The options that give access to teams and applications, and `--revoke`. One secret is handled as an entry whose prefix has
 //! no final slash.
 
+mod missing_mounts;
 mod policies;
 mod repair;
 
+pub(crate) use missing_mounts::Setup;
 pub(crate) use repair::Repair;
 
 use crate::removal::OnAbsent;

@@ -4,12 +4,12 @@ mod login;
 mod secret_id;
 
 use crate::{
-    access::{AccessArgs, AccessChange, PrefixNames, RequestedAccess},
+    access::{AccessArgs, AccessChange, PrefixNames, RequestedAccess, Setup},
     cluster_addresses,
     input_files::read_secret,
     people::roles,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
-    report::{list_all, listed_state, print_result, properties, query, run_task, status_text},
+    report::{list_all, listed_state, print_result, properties, query, run_task},
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::{
@@ -458,11 +458,14 @@ async fn show(session: &VaultSession, name: &str, format: Format) -> Result<(), 
         details => details?,
     };
     let (name, names) = (&details.app.name, PrefixNames::of(session).await);
-    let status = status_text(
-        &details.app.status,
-        &format!("app update {name}"),
-        &format!("app delete {name}"),
-    );
+    let setup = Setup {
+        command: "app",
+        name,
+        access: &details.app.settings.access,
+        grants: &details.app.settings.grants,
+        status: &details.app.status,
+    };
+    let status = setup.status_text(session, &names).await;
     let paragraphs = [
         describe(&details, &names, None),
         [status, snippets(&details)].join("\n\n"),

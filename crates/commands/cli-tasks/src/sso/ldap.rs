@@ -174,7 +174,11 @@ impl LdapCommand {
             }
             Self::Show { .. } => {
                 let directory: Directory = query(session, SHOW_ROUTE, &EmptyRequest {}).await?;
-                let status = status_text(&directory.status, "sso ldap setup", "sso ldap delete");
+                let status = status_text(
+                    &directory.status,
+                    "conclave sso ldap setup",
+                    "conclave sso ldap delete",
+                );
                 format.print(&directory, || {
                     [describe(&directory.settings), status].join("\n\n")
                 })

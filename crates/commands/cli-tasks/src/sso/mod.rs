@@ -187,7 +187,7 @@ impl SsoCommand {
             }
             Self::Show { .. } => {
                 let sso: sso::Sso = query(session, "sso/show", &EmptyRequest {}).await?;
-                let status = status_text(&sso.status, "sso setup", "sso delete");
+                let status = status_text(&sso.status, "conclave sso setup", "conclave sso delete");
                 format.print(&sso, || {
                     [describe(&sso.settings), redirect_uris(&sso), status].join("\n\n")
                 })

@@ -3,10 +3,10 @@
 mod members;
 
 use crate::{
-    access::{AccessArgs, AccessChange, PrefixNames, Repair},
+    access::{AccessArgs, AccessChange, PrefixNames, Repair, Setup},
     effective,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
-    report::{list_all, listed_state, print_result, properties, query, run_task, state_name, status_text},
+    report::{list_all, listed_state, print_result, properties, query, run_task, state_name},
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
@@ -166,11 +166,14 @@ impl TeamCommand {
                     team.effective_access.as_ref(),
                 );
                 let names = PrefixNames::of(session).await;
-                let status = status_text(
-                    &team.status,
-                    &format!("team update {name}"),
-                    &format!("team delete {name}"),
-                );
+                let setup = Setup {
+                    command: "team",
+                    name,
+                    access: &team.settings.access,
+                    grants: &team.settings.grants,
+                    status: &team.status,
+                };
+                let status = setup.status_text(session, &names).await;
                 let mut paragraphs = vec![
                     describe(&team, &names),
                     effective::access_text(team.effective_access.as_ref()),
