@@ -249,8 +249,13 @@ fn parse_extensions(requested: &[RequestedExtension]) -> Result<Vec<Extension>, 
         let value = decode_base64(&extension.value).filter(|value| !value.is_empty());
         let value =
             value.ok_or_else(|| KeyError::Invalid("an extension's value must be base64".to_owned()))?;
+        let oid = Oid::parse(&extension.id)?;
+        // Importing a CRL with it revokes the root, which needs a permission of its own.
+        if oid == CrlTemplate::revoked_roots_extension(&[]).oid {
+            return Err(KeyError::Invalid(format!("the extension {oid} is reserved")));
+        }
         Ok(Extension {
-            oid: Oid::parse(&extension.id)?,
+            oid,
             is_critical: extension.critical,
             value: value.to_vec(),
         })
@@ -283,6 +288,18 @@ impl RequestedSerialNumber {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_caller_cannot_add_the_extension_that_revokes_a_root() {
+        let is_accepted = |id: String| {
+            let extension = serde_json::json!({"id": id, "critical": false, "value": "MAA="});
+            parse_extensions(&[serde_json::from_value(extension).unwrap()]).is_ok()
+        };
+        assert!(is_accepted("1.2.3.4".to_owned()));
+        assert!(!is_accepted(
+            CrlTemplate::revoked_roots_extension(&[]).oid.to_string()
+        ));
+    }
 
     #[test]
     fn a_serial_number_without_separators_is_decimal() {
