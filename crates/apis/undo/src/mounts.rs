@@ -2,7 +2,7 @@
 
 use crate::{
     namespace_option, obstacle, run_in_order,
-    selection::{HIDDEN_REPLACEMENT, directories_of, named_filter},
+    selection::{HIDDEN_REPLACEMENT, directories_of},
     timeline::{Entry, Events},
 };
 use conclave_proto::{
@@ -36,16 +36,41 @@ pub(super) async fn check_location(
     if location.is_default() {
         return Ok(());
     }
-    report.obstacles.extend(replacement(api, &location, to_ms).await?);
+    let events = events_at(api, &location, to_ms).await?;
+    report
+        .obstacles
+        .extend(replacement(api, &location, &events).await?);
+    let first = events.objects.first();
+    if first.is_some_and(|entry| entry.event.difference.before.is_none()) {
+        // The mount is new. If its namespace is new too, a mount of an ancestor can have had the same full path.
+        let (full_path, mut start) = (location.to_string(), 0);
+        for name in location.namespace.iter().flat_map(|path| path.split('/')) {
+            let (ancestor, path) = full_path.split_at(start);
+            let former_location = Location::new(Some(ancestor), Some(path));
+            let events = events_at(api, &former_location, to_ms).await?;
+            report
+                .obstacles
+                .extend(replacement(api, &former_location, &events).await?);
+            start += name.len() + 1;
+        }
+    }
     Ok(())
 }
 
-/// `None` if the mount of that time has the path now, or if there was none.
-async fn replacement(api: &Api, location: &Location, to_ms: u64) -> Result<Option<UndoObstacle>, TaskError> {
+async fn events_at(api: &Api, location: &Location, since_ms: u64) -> Result<Events, TaskError> {
     let namespace = location.namespace.as_deref().unwrap_or_default();
     let path = location.mount.as_deref().unwrap_or("secret");
-    let filter = named_filter(namespace, "mount", path);
-    let events = Events::of_configuration(api, filter, to_ms, None).await?;
+    Events::at_path(api, namespace, "mount", path, since_ms).await
+}
+
+/// `None` if the mount of that time has the path now, or if there was none. `events` are those at the path since then.
+async fn replacement(
+    api: &Api,
+    location: &Location,
+    events: &Events,
+) -> Result<Option<UndoObstacle>, TaskError> {
+    let namespace = location.namespace.as_deref().unwrap_or_default();
+    let path = location.mount.as_deref().unwrap_or("secret");
     let subject = format!("mount {location}");
     if events.may_hide_replacement() {
         return Ok(Some(obstacle(&subject, HIDDEN_REPLACEMENT)));

@@ -3,11 +3,11 @@
 
 use crate::{
     obstacle, run_in_order,
-    selection::{HIDDEN_REPLACEMENT, named_filter},
+    selection::HIDDEN_REPLACEMENT,
     timeline::{Entry, Events},
 };
 use conclave_proto::{
-    history::ConfigurationEvent,
+    history::{ConfigurationEvent, SecretFilter},
     restore::RemovedNamespaces,
     store::Location,
     tasks::undo::{UndoReport, UndoRequest},
@@ -38,22 +38,25 @@ pub(super) async fn check_location(
     to_ms: u64,
     report: &mut UndoReport,
 ) -> Result<(), TaskError> {
-    let namespace = match (&request.secrets, &request.configuration) {
-        (Some(filter), _) => filter.location.namespace.as_deref(),
-        (None, Some(filter)) => filter.namespace.as_deref(),
-        (None, None) => None,
+    let (namespace, mount) = match (&request.secrets, &request.configuration) {
+        (Some(SecretFilter { location, .. }), _) => (&location.namespace, &location.mount),
+        (None, Some(filter)) => (&filter.namespace, &filter.mount),
+        (None, None) => return Ok(()),
     };
-    if let Some(namespace) = Location::new(namespace, None).namespace {
-        let mut parent = String::new();
-        for name in namespace.split('/') {
-            let path = child_path(&parent, name);
-            if let Some(reason) = why_not_back(api, &parent, name, to_ms).await? {
-                let subject = format!("namespace {path}/");
-                report.obstacles.push(obstacle(&subject, reason));
-                break;
-            }
-            parent = path;
+    let Location { namespace, mount, .. } = Location::new(namespace.as_deref(), mount.as_deref());
+    // The first segment of a mount's path can have been a namespace at that time.
+    let mount = mount.filter(|path| path != Location::YAML_STORE && !path.starts_with("auth/"));
+    let former_child = mount.as_deref().and_then(|path| Some(path.split_once('/')?.0));
+    let names = namespace.iter().flat_map(|path| path.split('/'));
+    let mut parent = String::new();
+    for name in Vec::from_iter(names.chain(former_child)) {
+        let path = child_path(&parent, name);
+        if let Some(reason) = why_not_back(api, &parent, name, to_ms).await? {
+            let subject = format!("namespace {path}/");
+            report.obstacles.push(obstacle(&subject, reason));
+            break;
         }
+        parent = path;
     }
     Ok(())
 }
@@ -91,16 +94,13 @@ pub(super) async fn check_children(
 async fn why_not_back(api: &Api, parent: &str, name: &str, to_ms: u64) -> Result<Option<String>, TaskError> {
     // A namespace that was deleted before that time can have been restored after it.
     let since_ms = to_ms.saturating_sub(RECOVERY_PERIOD_MS);
-    let filter = named_filter(parent, "namespace", name);
-    let mut events = Events::of_configuration(api, filter.clone(), since_ms, None).await?;
+    let events = Events::at_path(api, parent, "namespace", name, since_ms).await?;
     if events.may_hide_replacement() {
-        let later_events = Events::of_configuration(api, filter, to_ms, None).await?;
+        let later_events = Events::at_path(api, parent, "namespace", name, to_ms).await?;
         return Ok(later_events
             .may_hide_replacement()
             .then(|| HIDDEN_REPLACEMENT.to_owned()));
     }
-    // The filter ignores case, unlike paths.
-    events.objects.retain(|entry| entry.event.name == name);
     let entries = events.objects.as_slice();
     let (earlier, later) = entries.split_at(entries.partition_point(|entry| entry.time_ms < to_ms));
     let has_existed = later.first().is_some_and(|entry| !is_arrival(entry));

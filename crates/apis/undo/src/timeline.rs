@@ -312,7 +312,24 @@ impl Events {
         Self::read(api, query, None).await
     }
 
-    /// For a query by the path of a mount or namespace. A caller who sees one event of a path sees them all.
+    /// The events of the mounts or namespaces at a path in `namespace`.
+    pub(super) async fn at_path(
+        api: &Api,
+        namespace: &str,
+        kind: &str,
+        path: &str,
+        since_ms: u64,
+    ) -> Result<Self, TaskError> {
+        let filter = selection::named_filter(namespace, kind, path);
+        let mut events = Self::of_configuration(api, filter, since_ms, None).await?;
+        // The filter ignores case, unlike paths.
+        events
+            .objects
+            .retain(|entry| entry.event.name.trim_end_matches('/') == path);
+        Ok(events)
+    }
+
+    /// For [`Self::at_path`]. A caller who sees one event of a path sees them all.
     pub(super) fn may_hide_replacement(&self) -> bool {
         self.has_hidden_events && self.objects.is_empty()
     }

@@ -396,6 +396,7 @@ async fn the_printed_command_brings_a_mount_back_to_an_empty_path() {
         ("mount move kv away --namespace eu", "--mount eu/kv"),
         ("mount delete kv --namespace eu", "--mount eu/kv"),
         ("namespace delete eu", "--mount kv --namespace eu"),
+        ("namespace delete eu", "--mount eu/kv"),
     ] {
         put(&admin, "eu/kv//db", "two");
         admin.succeed(&format!("{removal} --yes"));
@@ -409,6 +410,55 @@ async fn the_printed_command_brings_a_mount_back_to_an_empty_path() {
         3,
         &["no KV mount"],
     );
+}
+
+#[tokio::test]
+async fn a_mount_is_not_confused_with_one_whose_path_differs_in_case() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("mount create App");
+    admin.succeed("mount create app");
+    put(&admin, "app//db", "one");
+    put(&admin, "other", "one");
+    let undo = format!("undo --to {} --mount app --yes", start_of_last_change(&admin));
+    put(&admin, "app//db", "two");
+    admin.succeed("mount update app --description one");
+    admin.succeed("mount update App --description one");
+    admin.succeed(&undo);
+    assert_eq!(admin.succeed("get app//db"), "one");
+
+    let undo = format!("undo --to {} --mount app --yes", start_of_last_change(&admin));
+    admin.succeed("mount update App --description two");
+    admin.succeed("mount move app away --yes");
+    admin.succeed("mount create app");
+    admin.succeed("mount update App --description three");
+    admin.expect(&undo, 1, &["another mount had this path"]);
+}
+
+#[tokio::test]
+async fn a_path_that_passed_to_another_namespace_is_not_changed() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("mount create a/kv");
+    admin.succeed("namespace create b");
+    admin.succeed("mount create kv --namespace b");
+    put(&admin, "other", "one");
+    let time = start_of_last_change(&admin);
+    for command in [
+        "mount move a/kv away --yes",
+        "namespace create a",
+        "mount create kv --namespace a",
+        "namespace delete b --yes",
+        "mount create b/kv",
+    ] {
+        admin.succeed(command);
+    }
+    for (mount, reason) in [("a/kv", "no longer at this path"), ("b/kv", "namespace b/")] {
+        put(&admin, &format!("{mount}//db"), "new");
+        let undo = format!("undo --to {time} --mount {mount} --delete-new --yes");
+        admin.expect(&undo, 1, &[reason]);
+        assert_eq!(admin.succeed(&format!("get {mount}//db")), "new");
+    }
 }
 
 #[tokio::test]
