@@ -311,7 +311,8 @@ impl HolderSearch<'_> {
 /// the unknown holders must not depend on who has the policy.
 async fn indexed_entity_ids(call: &Call, policy: &str) -> Result<Option<Vec<String>>, OperationError> {
     let (app, home) = (&call.app, call.namespace_path());
-    if call.bearer.acl().is_some() {
+    let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl());
+    if acl.is_some_and(|acl| !acl.allows_all_reads_below(namespace, "identity/entity/id/")) {
         let all_ids = search_keys::all_ids(app, home).await?;
         for page in all_ids.chunks(ENTITIES_PER_PAGE) {
             for id in page {
