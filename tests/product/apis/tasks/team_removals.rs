@@ -208,6 +208,17 @@ async fn offboarded_people_stay_locked_out_of_a_new_setup() {
     );
 }
 
+/// Configures a JWT auth method for this subject, and logs in.
+async fn jwt_login(fixture: &Fixture, issuer: &Issuer, mount: &str, subject: &str) -> Option<Vault> {
+    let root = &fixture.root;
+    let config = json!({"jwks_url": format!("{}/keys", issuer.url()), "jwt_supported_algs": ["ES256"]});
+    assert!(root.post(&format!("auth/{mount}/config"), config).await.status < 300);
+    let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": subject});
+    assert!(root.post(&format!("auth/{mount}/role/staff"), role).await.status < 300);
+    let body = json!({"role": "staff", "jwt": issuer.sign(json!({"sub": subject}))});
+    fixture.log_in(mount, body).await
+}
+
 #[tokio::test]
 async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
     let fixture = Fixture::start().await;
@@ -215,14 +226,8 @@ async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
     issuer.log_in(&fixture, "ada", &[]).await;
     fixture.run("user offboard ada@example.org --yes").await;
     fixture.run("sso delete --yes").await;
-    let log_in = async |mount: &str, subject: &str| {
-        let config = json!({"jwks_url": format!("{}/keys", issuer.url()), "jwt_supported_algs": ["ES256"]});
-        assert!(root.post(&format!("auth/{mount}/config"), config).await.status < 300);
-        let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": subject});
-        assert!(root.post(&format!("auth/{mount}/role/staff"), role).await.status < 300);
-        let body = json!({"role": "staff", "jwt": issuer.sign(json!({"sub": subject}))});
-        fixture.log_in(mount, body).await.is_some()
-    };
+    let log_in =
+        async |mount: &str, subject: &str| jwt_login(&fixture, &issuer, mount, subject).await.is_some();
     assert_contains(
         &fixture.run("auth create jwt").await,
         "are blocked: ada@example.org",
@@ -240,6 +245,62 @@ async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
         .await;
     assert_contains(&report.expect(200).json().to_string(), "is in use at auth/plain/");
     assert!(log_in("plain", "id-ada").await);
+}
+
+#[tokio::test]
+async fn none_of_several_former_login_names_is_guessed() {
+    let fixture = Fixture::start().await;
+    let issuer = Issuer::set_up(&fixture).await;
+    let id = entity_id(&issuer.log_in(&fixture, "ada", &[]).await).await;
+    fixture.run("auth create jwt").await;
+    let other = jwt_login(&fixture, &issuer, "jwt", "ada-2").await;
+    let other_id = entity_id(&other.expect("a login")).await;
+    fixture.run(&format!("user link {id} {other_id} --yes")).await;
+    fixture.run(&format!("user offboard {id} --yes")).await;
+    fixture.run("sso delete --yes").await;
+    fixture.run("auth delete jwt --yes").await;
+
+    let output = fixture.run("auth create jwt").await;
+    assert!(!output.contains("are blocked"), "{output}");
+    assert_contains(&output, "is not blocked at auth/jwt/");
+    for name in ["id-ada", "ada-2"] {
+        assert_contains(&output, &format!("`conclave user link {id} auth/jwt/{name}`"));
+    }
+    // An unused login may be an administrator's, and this fixture's token does not count as another one.
+    fixture
+        .cluster
+        .succeed(&["user", "link", &id, "auth/jwt/id-ada", "--yes"]);
+    assert!(jwt_login(&fixture, &issuer, "jwt", "id-ada").await.is_none());
+}
+
+#[tokio::test]
+async fn a_stranger_with_a_blocked_name_becomes_a_new_person() {
+    let fixture = Fixture::start().await;
+    let issuer = Issuer::set_up(&fixture).await;
+    let id = entity_id(&issuer.log_in(&fixture, "ada", &[]).await).await;
+    fixture.run(&format!("user offboard {id} --yes")).await;
+    fixture.run("sso delete --yes").await;
+    for mount in ["first", "second", "own"] {
+        fixture
+            .run(&format!("auth create jwt --auth-mount {mount}"))
+            .await;
+        assert!(jwt_login(&fixture, &issuer, mount, "id-ada").await.is_none());
+    }
+    let entity_at = async |mount: &str| {
+        let caller = jwt_login(&fixture, &issuer, mount, "id-ada").await;
+        entity_id(&caller.expect("a login")).await
+    };
+    fixture
+        .run(&format!("user unlink {id} auth/first/id-ada --yes"))
+        .await;
+    assert_ne!(entity_at("first").await, id);
+
+    let output = fixture.run(&format!("user enable {id}")).await;
+    assert_ne!(entity_at("second").await, id);
+    let link = format!("user link {id} auth/own/id-ada");
+    assert_contains(&output, &link);
+    fixture.run(&format!("{link} --yes")).await;
+    assert_eq!(entity_at("own").await, id);
 }
 
 async fn edits_block_no_removal(fixture: &Fixture, issuer: &Issuer) {

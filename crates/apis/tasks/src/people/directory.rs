@@ -1,7 +1,7 @@
 //! Lists people, and resolves a name to exactly one of them.
 
 use super::{
-    Running, details,
+    Running, blocks, details,
     inquiry::{AuthMount, Inquiry, parse},
     links,
     memberships::DatedMembership,
@@ -223,12 +223,13 @@ impl Account {
         self.person.logins.iter().any(|login| login.accessor == accessor)
     }
 
-    /// Their latest login at a removed auth method of this one's type, unless they have a login at this one.
-    pub(super) fn former_login(&self, mount: &AuthMount) -> Option<&PersonLogin> {
-        let mut logins = self.person.logins.iter();
-        logins
-            .rfind(|login| removed_provider(login) == Some(mount.method.as_str()))
-            .filter(|_| !self.has_login_at(&mount.accessor))
+    /// The logins `auth/MOUNT/NAME` with their names at removed auth methods of this one's type, unless they have a login here.
+    pub(super) fn former_logins(&self, mount: &AuthMount) -> Vec<String> {
+        if self.has_login_at(&mount.accessor) {
+            return Vec::new();
+        }
+        let names = blocks::former_names(&self.person, &mount.method);
+        names.iter().map(|name| format!("{}{name}", mount.path)).collect()
     }
 
     /// Their names, those of their certificates, and the local parts of both, in lowercase.

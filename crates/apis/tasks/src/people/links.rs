@@ -3,6 +3,7 @@
 use super::{
     Running,
     administrators::{Cover, Departure},
+    blocks,
     directory::{self, ALIAS_PATH, Account, FORMER_ENTITIES_KEY},
     inquiry::{AuthMount, Inquiry, text},
     step,
@@ -211,12 +212,12 @@ impl Linking {
     async fn former_account(&self) -> Result<Option<Account>, TaskError> {
         let mounts = self.inquiry.auth_mounts(self.inquiry.api.namespace()).await?;
         Ok(mounts.iter().find_map(|mount| {
-            let name = &self.account.former_login(mount)?.name;
-            (self.login == format!("{}{name}", mount.path)).then(|| Account::of_user(mount, name))
+            let is_former = self.account.former_logins(mount).contains(&self.login);
+            is_former.then(|| Account::of_user(mount, &self.login[mount.path.len()..]))
         }))
     }
 
-    /// Moves a login to a new entity, which is disabled if the person is.
+    /// Moves a login to a new entity, which is disabled if the person is. A block is deleted instead.
     async fn unlink_login(&mut self) -> Result<(), TaskError> {
         let (api, person) = (&self.inquiry.api, &self.account.person);
         let login = person.logins.iter().find(|login| {
@@ -234,6 +235,13 @@ impl Linking {
         let alias = alias.ok_or_else(|| {
             TaskError::conflict("it is their only login; `conclave user offboard` ends its access")
         })?;
+        if person.is_disabled && blocks::is_block(alias) {
+            self.report.warnings.push(format!(
+                "This widens access: {} is no longer blocked, and logs in as a new person.",
+                self.login
+            ));
+            return blocks::delete(api, alias, &mut self.report).await;
+        }
         let (alias_path, mut permissions) = (format!("{ALIAS_PATH}/id/{}", alias.id), Permissions::default());
         permissions.require(ENTITY_PATH, &["update"]);
         permissions.require(&alias_path, &["update"]);

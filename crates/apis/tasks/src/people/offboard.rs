@@ -7,6 +7,7 @@
 use super::{
     Running,
     administrators::{Cover, Departure},
+    blocks,
     created::{self, CreatedCredential, Inventory},
     details::{audit_selection, audit_selections},
     directory::{self, Account},
@@ -72,11 +73,15 @@ pub fn enable(api: Api, request: EnableRequest) -> Running<PersonResult> {
         if account.person.is_disabled || account.duplicates.iter().any(|other| other.person.is_disabled) {
             let api = &inquiry.api;
             check_permissions(api, &account).await?;
+            let deletion = blocks::delete_all(api, &account, &mut report).await;
+            deletion.map_err(|error| error.after(&report.steps))?;
             if !request.dry_run {
                 let sweep = tokens::sweep(api, &Holder::of_account(&account), &mut report.steps).await;
                 sweep.map_err(|error| error.after(&report.steps))?;
                 set_disabled(api, &account, false).await.map_err(|error| error.after(&report.steps))?;
                 account.person.is_disabled = false;
+                let aliases = &account.aliases;
+                account.person.logins.retain(|login| !aliases.get(&login.accessor).is_some_and(blocks::is_block));
             }
             let result = set_duplicates_disabled(api, &account, false, request.dry_run, &mut report.steps).await;
             result.map_err(|error| error.after(&report.steps))?;

@@ -1,6 +1,7 @@
 //! The access that a person may keep, because it does not depend on their entity. It can only be found by their names.
 
 use super::{
+    blocks,
     directory::{self, Account},
     inquiry::{AuthMount, Inquiry},
     mappings, questions,
@@ -11,7 +12,7 @@ use conclave_proto::{
     reports::{ExposureKind, ExposureRow},
     tasks::people::{Person, Question, RemainingAccess, RemainingKind},
 };
-use conclave_types::{name::matches_glob, shell::shell_word};
+use conclave_types::name::matches_glob;
 use futures::FutureExt;
 use serde_json::Value;
 
@@ -155,13 +156,14 @@ pub(super) fn item(kind: RemainingKind, name: &str, advice: &str) -> RemainingAc
 /// An auth method that may have replaced theirs. Only an administrator knows whether it has the same provider: at another one,
 /// the link would give a stranger's account this entity.
 fn unlinked_login(account: &Account, mount: &AuthMount) -> Option<RemainingAccess> {
-    let login = format!("{}{}", mount.path, account.former_login(mount)?.name);
-    let mut command = format!("conclave user link {} {}", account.person.id, shell_word(&login));
-    if !mount.namespace.is_empty() {
-        command = format!("{command} --namespace {}", shell_word(&mount.namespace));
+    let logins = account.former_logins(mount);
+    if logins.is_empty() {
+        return None;
     }
+    let command = |login: &String| blocks::login_command("link", &account.person.id, login, &mount.namespace);
     let advice = format!(
-        "If it has the same provider as their removed auth method, they can log in here as a new person until you run `{command}`."
+        "If it has the same provider as their removed auth method, they can log in here as a new person until you run {}.",
+        Vec::from_iter(logins.iter().map(command)).join(" or ")
     );
     Some(RemainingAccess {
         namespace: Some(mount.namespace.clone()),

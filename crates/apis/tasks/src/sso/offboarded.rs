@@ -1,7 +1,8 @@
 //! Blocks the login names of offboarded people when an auth method is deleted and created again.
 //!
 //! A first login at the new auth method would create an enabled entity. So each disabled entity gets its former login there.
-//! The provider may be another one, at which that name is a stranger's. That must gain nothing, so enabled entities get none.
+//! The provider may be another one, at which that name is a stranger's. That must gain nothing, so enabled entities get none,
+//! and `people/enable` deletes it.
 
 use crate::{
     Api, TaskError, people,
@@ -88,27 +89,16 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
     let mounts = AuthMounts::read(api, &mut Permissions::default()).await?;
     let missing = || TaskError::not_found("the auth method could not be read");
     let mount = mounts.get(&mount.path).ok_or_else(missing)?;
-    let kinds = match mount.takes_jwts() {
-        true => vec!["jwt", "oidc"],
-        false => vec![mount.kind.as_str()],
-    };
-    let has_same_kind = |accessor: &str| {
-        kinds
-            .iter()
-            .any(|kind| accessor.starts_with(&format!("auth_{kind}_")))
-    };
     let (mut locked_names, mut unknown_names) = (Vec::new(), Vec::new());
     for person in offboarded {
         let logins = &person.logins;
         if logins.iter().any(|login| login.accessor == mount.accessor) {
             continue;
         }
-        let former_login = logins
-            .iter()
-            .rfind(|login| login.mount.is_empty() && has_same_kind(&login.accessor));
-        if let Some(login) = former_login {
+        let names = people::former_names(&person, &mount.kind);
+        if let [name] = names.as_slice() {
             // Writing an alias that exists would take it from its entity, which may be a stranger's.
-            if may_have_logins && let Some(owner) = owner_of_login(api, mount, &login.name).await? {
+            if may_have_logins && let Some(owner) = owner_of_login(api, mount, name).await? {
                 if owner["disabled"] != true {
                     warnings.push(format!(
                         "{} is offboarded, but their former login name is in use at auth/{}/. If that is the same person, offboard {} too",
@@ -117,10 +107,27 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
                 }
                 continue;
             }
-            let alias =
-                json!({ "name": login.name, "mount_accessor": mount.accessor, "canonical_id": person.id });
+            let alias = json!({
+                "name": name,
+                "mount_accessor": mount.accessor,
+                "canonical_id": person.id,
+                "custom_metadata": { (people::BLOCK_KEY): "true" },
+            });
             api.write("identity/entity-alias", &alias).await?;
             locked_names.push(person.name);
+        } else if !names.is_empty() {
+            // A person has one alias per auth method, so a wrong one would prevent linking the right one.
+            let command = |name: &String| {
+                let login = format!("auth/{}/{name}", mount.path);
+                people::login_command("link", &person.id, &login, api.namespace())
+            };
+            warnings.push(format!(
+                "{} is offboarded, but is not blocked at auth/{}/, because they had several login names. Block the one that \
+                 they have there with {}",
+                person.name,
+                mount.path,
+                Vec::from_iter(names.iter().map(command)).join(" or ")
+            ));
         } else if logins.is_empty() {
             unknown_names.push(person.name);
         }
@@ -128,8 +135,9 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
     if !locked_names.is_empty() {
         warnings.push(format!(
             "the former login names of these offboarded people are blocked: {}. They can log in under a new name, so disable \
-             their accounts at the provider. If this is another provider, at which such a name is someone else's, run `conclave user unlink`",
-            locked_names.join(", ")
+             their accounts at the provider. If this is another provider, at which such a name is someone else's, run {}",
+            locked_names.join(", "),
+            people::login_command("unlink", "PERSON", &format!("auth/{}/NAME", mount.path), api.namespace())
         ));
     }
     if !unknown_names.is_empty() {
