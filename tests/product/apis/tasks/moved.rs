@@ -174,3 +174,66 @@ async fn the_printed_commands_follow_moved_mounts() {
         assert_contains(&list, "  complete");
     }
 }
+
+async fn create_kv(fixture: &Fixture, path: &str) {
+    let path = format!("sys/mounts/{path}");
+    fixture
+        .root
+        .post(&path, json!({"type": "kv-v2"}))
+        .await
+        .expect(204);
+}
+
+#[track_caller]
+fn assert_no_command(output: &str) {
+    for command in ["conclave team update", "conclave team delete"] {
+        assert!(!output.contains(command), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn no_grant_is_advised_on_an_earlier_mount_of_the_same_path() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "hr").await;
+    remount(&fixture, "hr", "hr-archive").await;
+    create_kv(&fixture, "hr").await;
+    fixture.run("team create a --mount hr --write x/").await;
+    fixture.root.delete("sys/mounts/hr").await.expect(204);
+    let output = fixture.run("team show a").await;
+    assert_no_command(&output);
+    assert_contains(&output, "A mount at hr/ was deleted");
+    assert_contains(&output, "had the path hr/ is now at hr-archive/");
+}
+
+#[tokio::test]
+async fn no_command_is_advised_if_a_mount_moved_to_a_path_that_the_team_names() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "c1").await;
+    create_kv(&fixture, "c2").await;
+    fixture.run("team create a --read c1//x/ --write c2//y/").await;
+    remount(&fixture, "c2", "c2-old").await;
+    remount(&fixture, "c1", "c2").await;
+    let output = fixture.run("team show a").await;
+    assert_no_command(&output);
+    assert_contains(&output, "already has access in c2/");
+}
+
+#[tokio::test]
+async fn deleting_a_team_is_advised_only_if_its_mount_is_known_to_be_deleted() {
+    let fixture = Fixture::start().await;
+    for name in ["moved", "gone"] {
+        create_kv(&fixture, name).await;
+        fixture
+            .run(&format!("team create {name} --mount {name} --read x/"))
+            .await;
+    }
+    remount(&fixture, "moved", "hidden").await;
+    fixture.root.delete("sys/mounts/gone").await.expect(204);
+    let rules = ["sys/policies/acl/*", "identity/*", "sys/mounts"]
+        .map(|path| format!(r#"path "{path}" {{ capabilities = ["read", "list"] }}"#));
+    let reader = fixture.token_with_policy("reader", &rules.join("\n")).await;
+    let output = fixture.run_as(&reader, "team show moved", 0).await;
+    assert_no_command(&output);
+    assert_contains(&output, "It is unknown what happened to the mount of moved/x/");
+    assert_contains(&fixture.run("team show gone").await, "conclave team delete gone");
+}

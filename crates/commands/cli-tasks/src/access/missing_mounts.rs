@@ -1,4 +1,6 @@
 //! The advice of `team show` and `app show`. After a mount was moved or deleted, repeating the settings finishes nothing.
+//!
+//! A setup names a mount only by its path, which several mounts may have had. If that leaves a doubt, the advice has no command.
 
 use super::{PrefixNames, as_directory, full_path};
 use crate::report::{command_line, objects_table, status_text};
@@ -38,7 +40,10 @@ impl Setup<'_> {
             return status_text(self.status, &update, &delete);
         }
         let advice = match engine_mounts(session.client(), session.namespace(), |_| true).await {
-            Ok(mounts) => self.advice(session, names, &lost, &mounts),
+            Ok(mounts) => {
+                let deleted_paths = deleted_paths(session, names).await;
+                self.advice(session, names, &lost, &mounts, deleted_paths.as_deref())
+            }
             Err(error) => format!("A mount is missing, and it is unknown whether it was moved: {error}"),
         };
         format!(
@@ -85,26 +90,58 @@ impl Setup<'_> {
         lost
     }
 
+    /// Whether any of its access is in the mount at this path.
+    fn has_access_in(&self, mount: &str) -> bool {
+        self.access.iter().any(|entry| entry.mount == mount)
+            || self.grants.iter().any(|grant| match grant {
+                Grant::Use { path } => path.starts_with(mount),
+                _ => grant.as_entry().is_some_and(|entry| entry.mount == mount),
+            })
+    }
+
     fn advice(
         &self,
         session: &VaultSession,
         names: &PrefixNames,
         lost: &[LostAccess],
         mounts: &[MountDescription],
+        deleted_paths: Option<&[String]>,
     ) -> String {
         // `--mount` names one mount and excludes `--use`, so each KV mount needs a command of its own.
         let mut additions = BTreeMap::<Option<String>, Vec<String>>::new();
-        let (mut revocations, mut facts) = (Vec::new(), BTreeSet::new());
+        let (mut revocations, mut facts, mut doubts) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for access in lost {
             revocations.extend(["--revoke".to_owned(), access.line.clone()]);
-            let Some((from, to, is_kv)) = access.find_move(names, mounts) else {
+            let moves = access.find_moves(names, mounts);
+            for (from, to, _) in &moves {
+                facts.insert(format!("A mount that had the path {from} is now at {to}."));
+            }
+            let deleted_path = deleted_paths
+                .into_iter()
+                .flatten()
+                .find(|path| access.is_in(path));
+            if let Some(path) = deleted_path {
                 facts.insert(format!(
-                    "The mount of {} was deleted, or its new path is unknown; `conclave mount deleted` lists those that can be restored.",
-                    access.path
+                    "A mount at {path} was deleted; see `conclave mount deleted`."
                 ));
-                continue;
+            }
+            let (from, to, is_kv) = match (moves.as_slice(), deleted_path) {
+                ([], Some(_)) => continue,
+                ([only_move], None) if deleted_paths.is_some() => only_move.clone(),
+                _ => {
+                    doubts.insert(format!(
+                        "It is unknown what happened to the mount of {}.",
+                        access.path
+                    ));
+                    continue;
+                }
             };
-            facts.insert(format!("The mount {from} was moved to {to}."));
+            if self.has_access_in(&to) {
+                doubts.insert(format!(
+                    "The {} already has access in {to}, which may have been meant for another mount.",
+                    self.command
+                ));
+            }
             let (mount, option, value) = match access.entry.as_ref().filter(|_| is_kv) {
                 Some(entry) => {
                     let suffix = if entry.prefix.ends_with('/') {
@@ -136,7 +173,14 @@ impl Setup<'_> {
             words.extend(options.iter().map(String::as_str));
             command_line(session, &words)
         };
-        let facts = Vec::from_iter(facts).join(" ");
+        if deleted_paths.is_none() {
+            facts.insert("The list of deleted mounts, which needs `operate`, could not be read.".to_owned());
+        }
+        let has_doubts = !doubts.is_empty();
+        let facts = Vec::from_iter(facts.into_iter().chain(doubts)).join(" ");
+        if has_doubts {
+            return facts;
+        }
         if additions.is_empty() {
             return match lost.len() == self.access.len() + self.grants.len() {
                 true => format!(
@@ -157,24 +201,42 @@ impl Setup<'_> {
             words.extend(options);
             commands.push(command("update", &words));
         }
-        format!("{facts} To update its access:\n\n{}", commands.join(" &&\n"))
+        format!(
+            "{facts} If that is what the {}'s access was meant for, update it:\n\n{}",
+            self.command,
+            commands.join(" &&\n")
+        )
     }
 }
 
 impl LostAccess {
-    /// The former and the present path of its mount, and whether that is a KV mount. `None` unless exactly one mount had the path.
-    fn find_move(&self, names: &PrefixNames, mounts: &[MountDescription]) -> Option<(String, String, bool)> {
+    fn is_in(&self, mount: &str) -> bool {
+        match &self.entry {
+            Some(entry) => entry.mount == mount,
+            None => self.path.starts_with(mount),
+        }
+    }
+
+    /// For each mount that had its path: the former and the present path, and whether that is a KV mount.
+    fn find_moves(&self, names: &PrefixNames, mounts: &[MountDescription]) -> Vec<(String, String, bool)> {
         let top = as_directory(&names.namespace);
-        let mut moves = mounts.iter().filter_map(|mount| {
+        let moves = mounts.iter().filter_map(|mount| {
             let child = as_directory(&mount.namespace).strip_prefix(&top)?.to_owned();
             let mut paths = mount.former_paths.iter().map(|path| format!("{child}{path}"));
-            let from = paths.find(|path| match &self.entry {
-                Some(entry) => entry.mount == *path,
-                None => self.path.starts_with(path.as_str()),
-            })?;
+            let from = paths.find(|path| self.is_in(path))?;
             Some((from, format!("{child}{}", mount.path), mount.kv_version.is_some()))
         });
-        let first_move = moves.next()?;
-        moves.next().is_none().then_some(first_move)
+        moves.collect()
     }
+}
+
+/// The paths of the deleted mounts that can be restored, from the session's namespace. `None` if they could not be listed.
+async fn deleted_paths(session: &VaultSession, names: &PrefixNames) -> Option<Vec<String>> {
+    let list = Box::pin(session.client().removed_mounts()).await.ok()?;
+    let top = as_directory(&names.namespace);
+    let paths = list
+        .mounts
+        .iter()
+        .filter_map(|mount| mount.path.strip_prefix(&top));
+    Some(paths.map(str::to_owned).collect())
 }
