@@ -145,18 +145,12 @@ impl Settle {
             let rows: Vec<_> = outcomes.iter().map(Outcome::row).collect();
             table(["MOUNT", "LISTS", "ADDED", "STATE"], &rows)
         })?;
-        // A CRL of release 0.4 names neither its mount nor a revoked root.
-        let has_old_crl = lists
-            .iter()
-            .any(|list| list.crl.as_ref().is_some_and(|crl| crl.publisher.is_none()));
-        if has_old_crl
-            || outcomes
-                .iter()
-                .any(|outcome| outcome.confirmed && outcome.kinds.0 == Engine::Pki)
-        {
+        // Even a root's own CRL may have been fetched before its revocation.
+        if outcomes.iter().any(|outcome| outcome.kinds.0 == Engine::Pki) {
             format.warn(
-                "only a root's own CRL from release 0.5 or later shows that it was revoked. If you revoked another root after the \
-                 backup, it is trusted again until you repeat that; `conclave pki issuer list` shows its state",
+                "a root's revocation is recovered only from its own CRL, fetched after that revocation from release 0.5 or later. \
+                 Any other root that you revoked after the backup is trusted again until you repeat that; \
+                 `conclave pki issuer list` shows its state",
             );
         }
         match problems.is_empty() {
