@@ -50,9 +50,11 @@ pub(super) struct Comparison {
     pub(super) missing: Vec<Version>,
     /// For an unversioned source: its value has changed or has not been imported yet.
     pub(super) is_another: bool,
-    /// Versions that exist locally, but cannot be compared until their values are sent. In a conflict, also the
-    /// missing version that is marked as undeleted.
+    /// Versions that exist locally, but cannot be compared until their values are sent. A readable version
+    /// that is marked as undeleted is a conflict, and is both here and in `missing`, even if its number is used.
     pub(super) unsure: Vec<Version>,
+    /// Whether the version that is marked as undeleted is no longer readable at the source.
+    pub(super) is_mark_obsolete: bool,
     /// Versions to mark as imported because their values match, or whose description changed at the source.
     pub(super) versions_to_mark: Vec<Version>,
     /// State changes to copy from the source: hiding or restoring a version. Active versions are last.
@@ -155,21 +157,24 @@ impl Comparison {
         now_ms: u64,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
+        let is_readable = source.state == ImportedState::Enabled;
+        let is_marked = local.undeletion_mark == Some(UndeletionMark::new(number, source));
+        self.is_mark_obsolete |= is_marked && !is_readable;
+        if is_marked && is_readable {
+            self.missing.push(number);
+            self.unsure.push(number);
+            self.add_conflict(format!(
+                "version {number} was deleted at the source, and an interrupted import may have left it readable \
+                 there; delete it there, or repeat the import with --undelete DIR"
+            ));
+            return;
+        }
         if !local.used_numbers.contains(number) {
             self.missing.push(number);
-            let is_marked = local.undeletion_mark == Some(UndeletionMark::new(number, source));
-            if is_marked && source.state == ImportedState::Enabled {
-                self.unsure.push(number);
-                self.add_conflict(format!(
-                    "version {number} was deleted at the source, and an interrupted import may have left it readable \
-                     there; delete it there, or repeat the import with --undelete DIR"
-                ));
-            }
             return;
         }
         let local_version = local.versions.get(&number);
         let local_version = local_version.filter(|version| version.state != VersionState::Destroyed);
-        let is_readable = source.state == ImportedState::Enabled;
         let Some(local_version) = local_version else {
             if is_readable {
                 self.add_conflict(format!(
@@ -197,7 +202,9 @@ impl Comparison {
         let has_ended = local_version
             .expires_ms
             .is_some_and(|expires_ms| expires_ms <= now_ms);
-        if is_copy && local_version.expires_ms != source.expires_ms {
+        // An undelete restarts Vault's `delete_version_after`, so a restored version takes the source's expiry.
+        let is_restored = local_version.metadata.hidden_there && is_hidden(local_version.state);
+        if is_copy && !is_restored && local_version.expires_ms != source.expires_ms {
             self.add_conflict(format!("version {number} has a different expiry time here"));
         } else if is_copy && local_version.metadata.hidden_there {
             self.state_changes.push((number, VersionChange::Enable));

@@ -8,10 +8,10 @@
 //! | `undeletion` | marks the version that the importer undeletes at the source |
 //! | `prune` | deletes a secret that no longer exists at the source |
 //!
-//! Invariants: local changes are never overwritten, and a secret with any conflict is not written at all. The
-//! locally active version stays active until everything else is imported. Nothing is destroyed, except
-//! imported versions that the source no longer retains, as newer ones replace them. The caller learns only
-//! whether the local data matches.
+//! Invariants: local changes are never overwritten, and a secret with any conflict is not written, except to
+//! remove its undeletion mark. The locally active version stays active until everything else is imported. Nothing
+//! is destroyed, except imported versions that the source no longer retains, as newer ones replace them. The
+//! caller learns only whether the local data matches.
 
 mod compare;
 mod prune;
@@ -258,6 +258,14 @@ impl Operations {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
             audit_comparison(&call, name_key).await?;
+            if !is_trial && comparison.is_mark_obsolete && !comparison.differences.is_empty() {
+                // Only the mark is removed. It stays if that is rejected, as it is for a deleted secret.
+                let no_changes = Comparison::default();
+                let unmarking = ImportPlan::new(source, secret.as_ref(), &no_changes, None);
+                call.detail = Some("imported".to_owned());
+                let steps = unmarking.steps(&call, name, name_key, applied.time_ms)?;
+                call.propose_steps(steps).await?;
+            }
             let mut progress = ImportProgress {
                 is_changed,
                 ..comparison.into()

@@ -35,8 +35,8 @@ pub(super) struct ImportPlan<'a> {
     undeletion_mark: Option<UndeletionMark>,
 }
 
-/// The most versions that one command creates, and likewise marks and changes. Creating one takes up to two
-/// steps, and a command has at most 1,024.
+/// The most versions that one command creates, and likewise marks and changes. Creating or restoring one takes up
+/// to two steps, and a command has at most 1,024.
 pub(super) const VERSIONS_MAX: usize = 200;
 /// The operation that the author of an imported version has.
 pub(super) const AUTHOR_OPERATION: &str = "import";
@@ -201,6 +201,11 @@ impl<'a> ImportPlan<'a> {
         for number in self.versions_to_mark.iter().chain(changed_versions) {
             steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
         }
+        for (number, change) in self.state_changes {
+            if *change == VersionChange::Enable {
+                steps.extend(self.expiry_step(call, name_key, *number));
+            }
+        }
         for (number, version) in &self.versions {
             steps.extend(self.put_steps(call, name_key, secret, create.take(), *number, version)?);
         }
@@ -348,6 +353,34 @@ impl<'a> ImportPlan<'a> {
             on_end: None,
         };
         Ok(Some(call.step_as(Action::Configure, operation)))
+    }
+
+    /// Builds the step that gives an existing version the source's expiry, if it has a different one.
+    fn expiry_step(&self, call: &Call<'_>, name_key: NameKey, number: Version) -> Option<Step> {
+        let ImportedVersions::Numbered(source_versions) = &self.source.versions else {
+            return None;
+        };
+        let expires_ms = source_versions[&number].expires_ms;
+        if self.local?.versions.get(&number)?.expires_ms == expires_ms {
+            return None;
+        }
+        let at = by_name_key(name_key);
+        let operation = match expires_ms {
+            Some(expires_ms) => Operation::SetExpiry {
+                at,
+                which: VersionRef::Number(number),
+                expires_ms,
+            },
+            None => Operation::ConfigureVersion {
+                at,
+                version: number,
+                metadata: None,
+                lifetime_ms: Some(None),
+                disclosures_left: None,
+                on_end: None,
+            },
+        };
+        Some(call.step_as(Action::Configure, operation))
     }
 
     /// The secret's new metadata with its mark, if either changes.
