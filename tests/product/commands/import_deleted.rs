@@ -12,7 +12,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     future::pending,
-    process::{Command, Output},
+    path::{Path, PathBuf},
+    process::{Command, Output, Stdio},
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -110,7 +111,8 @@ async fn a_killed_import_exposes_no_deleted_version_without_its_journal() {
         let reason = outcome(&output, "a")["reason"].to_string();
         assert!(reason.contains("--undelete DIR"), "{output:?}");
     }
-    source.succeed(&cluster, &["--undelete", &new, "--dry-run"]).await;
+    let plan = source.succeed(&cluster, &["--undelete", &new, "--dry-run"]).await;
+    assert!(plan.contains("would be deleted there again"), "{plan}");
     assert_eq!(source.state().open, Some(1));
     conclave.get("secret/data/a?version=1").await.expect(404);
 
@@ -197,8 +199,7 @@ async fn a_journal_that_may_be_current_deletes_and_names_the_command_that_restor
     source
         .kill_import_while_undeleted(&cluster, &["--undelete", &journal, "--to", "other"])
         .await;
-    let mut files = fs::read_dir(&journal).expect("a directory");
-    let file = files.next().expect("a file").expect("it is listed").path();
+    let file = journal_file(&journal);
     let report = source.succeed(&cluster, &undelete).await;
     assert!(report.contains(RESTORE_COMMAND), "{report}");
     assert_eq!(source.state().open, None);
@@ -215,6 +216,148 @@ async fn a_journal_that_may_be_current_deletes_and_names_the_command_that_restor
         .get("secret/data/a?version=1")
         .await
         .expect(404);
+}
+
+#[tokio::test]
+async fn a_mark_applies_after_a_local_write_took_its_number_and_can_be_cleared() {
+    let (cluster, source, journal) = killed_import().await;
+    Vault::root(&cluster).put("a", json!({"n": "local"})).await;
+    let outcome_of = async |more: &[&str]| {
+        let output = source.import(&cluster, more).output().await.expect("it runs");
+        assert_eq!(output.status.code(), Some(5), "{output:?}");
+        outcome(&output, "a")["outcome"].clone()
+    };
+
+    // `--overwrite` applies only to a secret that differs.
+    assert_eq!(outcome_of(&[]).await, "refused");
+    assert_eq!(
+        outcome_of(&["--undelete", &format!("{journal}-new")]).await,
+        "differs"
+    );
+    assert_eq!(source.state().open, None);
+
+    // The conflict does not keep the mark, so the version can be restored on purpose.
+    source.state().open = Some(1);
+    assert_eq!(outcome_of(&[]).await, "differs");
+}
+
+#[tokio::test]
+async fn a_journal_is_not_obsolete_if_its_version_was_copied_as_readable() {
+    let (cluster, source, journal) = killed_import().await;
+    let conclave = Vault::root(&cluster);
+    // This removes the mark.
+    conclave.delete("secret/metadata/a").await.expect(204);
+    source.succeed(&cluster, &[]).await;
+    conclave.get("secret/data/a?version=1").await.expect(200);
+
+    source.succeed(&cluster, &["--undelete", &journal]).await;
+    assert_eq!(source.state().open, None);
+    conclave.get("secret/data/a?version=1").await.expect(404);
+}
+
+#[tokio::test]
+async fn a_journal_of_all_mounts_is_finished_by_the_import_of_one() {
+    let (cluster, source, journal) = killed_import().await;
+    let file = move_to_subdirectory(&journal);
+    // The other mount has no mark.
+    source
+        .succeed(&cluster, &["--undelete", &journal, "--to", "other"])
+        .await;
+    assert_eq!(source.state().open, None);
+    assert!(!file.exists());
+    Vault::root(&cluster)
+        .get("other/data/a?version=1")
+        .await
+        .expect(404);
+}
+
+#[tokio::test]
+async fn a_journal_of_a_moved_mount_stops_the_import_until_it_is_removed() {
+    let (cluster, source, journal) = killed_import().await;
+    let file = move_to_subdirectory(&journal);
+    source.state().mount = "moved";
+    let options = ["--undelete", &journal, "--mount", "moved"];
+    let output = source.import(&cluster, &options).output().await.expect("it runs");
+    assert_eq!(output.status.code(), Some(5), "{output:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let line: Value = serde_json::from_str(stderr.lines().next().expect("a line")).expect("JSON");
+    let entry = &line["undeleted"];
+    assert!(
+        entry["store"]
+            .as_str()
+            .is_some_and(|store| store.ends_with("/secret")),
+        "{stderr}"
+    );
+    assert!(
+        entry["secret"] == "a" && entry["versions"] == json!([1]),
+        "{stderr}"
+    );
+    assert_eq!(line["file"], file.display().to_string());
+    let conclave = Vault::root(&cluster);
+    conclave.get("moved/metadata/a").await.expect(404);
+
+    source.state().open = None;
+    fs::remove_file(file).expect("it is removed");
+    source.succeed(&cluster, &options).await;
+    conclave.get("moved/data/a?version=2").await.expect(200);
+}
+
+#[tokio::test]
+async fn the_import_of_all_mounts_cleans_up_while_the_cluster_is_unavailable() {
+    let (mut cluster, source, journal) = killed_import().await;
+    let mut import = source.import(&cluster, &["--all", "--undelete", &journal, "--timeout-s", "2"]);
+    cluster.kill(0).await;
+    let output = import.output().await.expect("it runs");
+    assert_eq!(output.status.code(), Some(6), "{output:?}");
+    assert_eq!(source.state().open, None);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains(RESTORE_COMMAND), "{stderr}");
+}
+
+#[tokio::test]
+async fn a_second_kill_does_not_lose_the_note_about_a_deletion() {
+    let (cluster, source, journal) = killed_import().await;
+    source.state().is_silent = true;
+    let mut import = source.import(&cluster, &["--undelete", &journal]);
+    let mut child = import.stderr(Stdio::piped()).spawn().expect("it starts");
+    eventually("it is undeleted again", TIMEOUT, async || {
+        let count = source.state().undeleted.len();
+        (count > 1).then_some(()).ok_or_else(|| count.to_string())
+    })
+    .await;
+    child.start_kill().expect("the process is still running");
+    let output = child.wait_with_output().await.expect("it exits");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains(RESTORE_COMMAND), "{stderr}");
+}
+
+#[tokio::test]
+async fn a_version_that_is_restored_during_the_import_stays_readable() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let journal = cluster.path().join("journal").display().to_string();
+    source.state().restored_after_metadata_read = Some(1);
+    let output = source.import(&cluster, &["--undelete", &journal]).output().await;
+    assert_eq!(outcome(&output.expect("it runs"), "a")["outcome"], "differs");
+    assert_eq!(source.state().open, Some(1));
+}
+
+#[tokio::test]
+async fn a_restored_version_takes_its_new_expiry() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let journal = cluster.path().join("journal").display().to_string();
+    source.state().expiry_time = "2090-01-01T00:00:00Z";
+    source.succeed(&cluster, &["--undelete", &journal]).await;
+
+    source.state().open = Some(1);
+    source.succeed(&cluster, &[]).await;
+    Vault::root(&cluster)
+        .get("secret/data/a?version=1")
+        .await
+        .expect(200);
+    // A different expiry would be a conflict now.
+    source.succeed(&cluster, &[]).await;
 }
 
 #[tokio::test]
@@ -262,6 +405,32 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
     assert_eq!(there.state().open, None);
 }
 
+/// Kills an import while version 1 is undeleted, and returns its servers and its directory.
+async fn killed_import() -> (TestCluster, MockVault, String) {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let source = MockVault::start().await;
+    let journal = cluster.path().join("journal").display().to_string();
+    source
+        .kill_import_while_undeleted(&cluster, &["--undelete", &journal])
+        .await;
+    (cluster, source, journal)
+}
+
+/// The only file in a journal directory.
+fn journal_file(journal: &str) -> PathBuf {
+    let mut files = fs::read_dir(journal).expect("a directory");
+    files.next().expect("a file").expect("it is listed").path()
+}
+
+/// Moves the only file into a subdirectory, as `--all` has one for each mount. Returns its new path.
+fn move_to_subdirectory(journal: &str) -> PathBuf {
+    let (file, subdirectory) = (journal_file(journal), Path::new(journal).join("0f".repeat(16)));
+    fs::create_dir(&subdirectory).expect("it is created");
+    let new_path = subdirectory.join(file.file_name().expect("a name"));
+    fs::rename(file, &new_path).expect("it is moved");
+    new_path
+}
+
 /// A mock Vault with one secret. Of its three versions, only the second is not deleted.
 struct MockVault {
     server: MockProviderServer,
@@ -271,10 +440,15 @@ struct MockVault {
 }
 
 struct MockState {
+    mount: &'static str,
     /// The deleted versions, which include the newest.
     deleted: BTreeSet<u32>,
     /// The version that is temporarily undeleted.
     open: Option<u32>,
+    /// The version that a user restores right after the next read of the metadata.
+    restored_after_metadata_read: Option<u32>,
+    /// The `deletion_time` of the readable versions.
+    expiry_time: &'static str,
     /// The day of the month on which the versions were written.
     created_day: u8,
     may_delete: bool,
@@ -297,8 +471,11 @@ enum SecondSecret {
 impl MockVault {
     async fn start() -> Self {
         let does = Arc::new(Mutex::new(MockState {
+            mount: "secret",
             deleted: [1, 3].into(),
             open: None,
+            restored_after_metadata_read: None,
+            expiry_time: "",
             created_day: 1,
             may_delete: true,
             is_silent: false,
@@ -360,14 +537,8 @@ impl MockVault {
             }
         };
         command
-            .args([
-                "--json",
-                "import",
-                "vault",
-                "--only-secrets",
-                "--address",
-                &self.server.url,
-            ])
+            .args(["--json", "import", "vault", "--address", &self.server.url])
+            .args((!more.contains(&"--all")).then_some("--only-secrets"))
             .args(more)
             .env("VAULT_TOKEN", "s.token")
             .env("NO_PROXY", "127.0.0.1");
@@ -390,7 +561,7 @@ impl MockState {
         let deletion_time = if self.is_deleted(number) {
             "2026-02-01T00:00:00Z"
         } else {
-            ""
+            self.expiry_time
         };
         let created_time = format!("2026-01-{:02}T00:00:00.{number:03}Z", self.created_day);
         json!({"created_time": created_time, "deletion_time": deletion_time, "destroyed": false})
@@ -404,10 +575,11 @@ impl MockState {
             return busy();
         }
         let (path, query) = question.path.split_once('?').unwrap_or((&question.path, ""));
-        match path.strip_prefix("/v1/")? {
+        let mount = format!("{}/", self.mount);
+        match path.strip_prefix("/v1/")?.replacen(&mount, "secret/", 1).as_str() {
             "auth/token/lookup-self" => data(json!({})),
             "sys/internal/ui/mounts" => data(json!({
-                "auth": {}, "secret": {"secret/": {"type": "kv", "options": {"version": "2"}}},
+                "auth": {}, "secret": {mount: {"type": "kv", "options": {"version": "2"}}},
             })),
             "secret/metadata/" if self.other == SecondSecret::Listed => data(json!({"keys": ["a", "b"]})),
             "secret/metadata/" => data(json!({"keys": ["a"]})),
@@ -415,6 +587,7 @@ impl MockState {
                 let newest = *self.deleted.last()?;
                 let versions = (1..=newest).map(|number| (number.to_string(), self.version(number)));
                 let versions: Map<String, Value> = versions.collect();
+                self.open = self.restored_after_metadata_read.take().or(self.open);
                 data(json!({"current_version": newest, "custom_metadata": null, "versions": versions}))
             }
             "secret/metadata/b" if self.open.is_none() => busy(),

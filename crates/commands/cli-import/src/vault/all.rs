@@ -1,6 +1,6 @@
 //! `conclave import vault --all`: its options, progress display and report. `conclave-migration` does the work.
 
-use super::{super::source_key, Vault, terraform_state, undelete::UndeleteJournal};
+use super::{super::source_key, Vault, terraform_state, undelete::UndeleteDirectory};
 use crate::{CliError, output::Format, progress::Progress};
 use clap::{Args, ValueEnum};
 use conclave_cli_connection::vault::TRANSIT_KEY_TYPES;
@@ -14,8 +14,8 @@ use conclave_migration::{
     server::Server,
 };
 use std::{
-    cell::{Cell, RefCell},
-    path::{Path, PathBuf},
+    cell::Cell,
+    path::PathBuf,
     pin::pin,
     rc::Rc,
     sync::atomic::{AtomicBool, Ordering},
@@ -77,24 +77,28 @@ enum ReportFormatArgument {
 const CREDENTIALS_BYTES_MAX: u64 = 64 << 20;
 
 impl Vault {
-    pub(super) async fn copy_whole_server(&self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn copy_whole_server(
+        &self,
+        format: Format,
+        directory: Option<&UndeleteDirectory>,
+    ) -> Result<(), CliError> {
         let (report_format, output) = self.whole.formats(format)?;
         let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
         let (ca_path, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, ca_path, self.allow_http, timeout)?;
         let source = Server::new(http.following_redirects(), &token, &self.namespace)?;
         let client = self.connection.client()?;
+        if let Some(directory) = directory {
+            directory.finish_leftovers(&source, &client, self.dry_run).await?;
+        }
 
-        let journals = RefCell::new(Vec::new());
-        let open_journal = |mount: &str| -> Result<Rc<dyn UndeleteLog>, ClientError> {
-            let store = format!("{}/{mount}", self.address.trim_end_matches('/'));
-            let journal =
-                UndeleteJournal::open_below(self.undelete.as_deref().unwrap_or(Path::new("")), store);
-            let journal = journal.map_err(|error| ClientError::Other(error.to_string()))?;
-            journals.borrow_mut().push(journal.clone());
-            Ok(Rc::new(journal))
-        };
-        let open_journal: &OpenUndeleteLog<'_> = &open_journal;
+        let open_journal = directory.map(|directory| {
+            move |mount: &str| -> Result<Rc<dyn UndeleteLog>, ClientError> {
+                let journal = directory.journal_below(mount);
+                let journal = journal.map_err(|error| ClientError::Other(error.to_string()))?;
+                Ok(Rc::new(journal))
+            }
+        });
         let options = Options {
             source_address: self.address.clone(),
             namespace: self.namespace.clone(),
@@ -109,7 +113,7 @@ impl Vault {
             credentials: self.whole.read_credentials()?,
             terraform_state: terraform_state::read(&self.whole.terraform_state)?,
             concurrency: self.concurrency,
-            open_undelete_log: self.undelete.is_some().then_some(open_journal),
+            open_undelete_log: open_journal.as_ref().map(|open| open as &OpenUndeleteLog<'_>),
         };
         let mut report = Report::new(self.dry_run);
         let (run_result, has_started) = {
@@ -139,11 +143,11 @@ impl Vault {
         if run_result.is_err() {
             report.mark_interrupted();
         }
+        for note in directory.into_iter().flat_map(UndeleteDirectory::take_notes) {
+            report.note(note);
+        }
         if has_started || run_result.is_ok() {
             output.write_line(&report.render(report_format))?;
-        }
-        for journal in journals.take() {
-            journal.report_leftovers(format)?;
         }
         Ok(run_result.and_then(|()| report.result())?)
     }

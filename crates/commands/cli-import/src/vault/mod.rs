@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `all` | `--all`, which moves a whole server |
 //! | `terraform_state` | reads the files of `--terraform-state` |
-//! | `undelete` | the journal of `--undelete` |
+//! | `undelete` | the directory of `--undelete` |
 
 mod all;
 mod terraform_state;
@@ -15,11 +15,7 @@ use super::{
     runner::{concurrency_parser, copy_all},
     source_key,
 };
-use crate::{
-    CliError,
-    connection::Connection,
-    output::{Format, Stream},
-};
+use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::{ClientError, KeyedClient};
 use conclave_migration::{
@@ -33,9 +29,8 @@ use conclave_migration::{
     server::{Server, full_path},
 };
 use futures::{FutureExt, StreamExt};
-use serde_json::json;
 use std::{path::PathBuf, rc::Rc};
-use undelete::UndeleteJournal;
+use undelete::UndeleteDirectory;
 
 /// Import a whole Vault or OpenBao, or one of its KV mounts
 ///
@@ -110,33 +105,31 @@ const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source were 
 
 impl Vault {
     pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
-        if self.whole.all {
-            return self.copy_whole_server(format).await;
-        }
-        let Some(directory) = &self.undelete else {
-            return self.copy(format, None).await;
+        let open = |path| UndeleteDirectory::open(path, &self.address, format);
+        let directory = self.undelete.as_deref().map(open).transpose()?;
+        let run_result = match self.whole.all {
+            true => self.copy_whole_server(format, directory.as_ref()).await,
+            false => self.copy(format, directory.as_ref()).await,
         };
-        let store = full_path(&self.namespace, self.mount.trim_matches('/'));
-        let store = format!("{}/{store}", self.address.trim_end_matches('/'));
-        let undeletions = UndeleteJournal::open(directory, store)?;
-        let run_result = self.copy(format, Some(undeletions.clone())).await;
         // Report versions that are still undeleted, even after an error.
-        let report_result = undeletions.report_leftovers(format);
+        let report_result = directory.map_or(Ok(()), |directory| directory.report_leftovers());
         run_result.and(report_result)
     }
 
-    async fn copy(&self, format: Format, undeletions: Option<UndeleteJournal>) -> Result<(), CliError> {
+    async fn copy(&self, format: Format, directory: Option<&UndeleteDirectory>) -> Result<(), CliError> {
         let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
         let (ca_path, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, ca_path, self.allow_http, timeout)?;
         let server = Server::new(http, &token, &self.namespace)?;
         let client = self.connection.client()?;
-        let mut source = Source::open(server, &self.namespace, &self.mount).await?;
-
-        if let Some(journal) = undeletions {
-            source.undeletions = Some(Rc::new(journal));
+        if let Some(directory) = directory {
+            directory.finish_leftovers(&server, &client, self.dry_run).await?;
         }
+        let mut source = Source::open(server, &self.namespace, &self.mount).await?;
         let mount = self.mount.trim_matches('/');
+        if let Some(directory) = directory {
+            source.undeletions = Some(Rc::new(directory.journal(&full_path(&self.namespace, mount))));
+        }
         let import = MountImport {
             source: &source,
             client: &client,
@@ -147,23 +140,17 @@ impl Vault {
             is_dry_run: self.dry_run,
             concurrency: self.concurrency,
         };
-        let run_result = self.copy_mount(&import, format).boxed_local().await;
-        // These notes remain if the import failed before its report.
-        for note in source.take_notes() {
-            format.print_to(Stream::Error, &json!({"note": note}), || note.clone())?;
-        }
-        run_result
+        self.copy_mount(&import, format, directory).boxed_local().await
     }
 
-    async fn copy_mount(&self, import: &MountImport<'_>, format: Format) -> Result<(), CliError> {
+    async fn copy_mount(
+        &self,
+        import: &MountImport<'_>,
+        format: Format,
+        directory: Option<&UndeleteDirectory>,
+    ) -> Result<(), CliError> {
         let path = full_path(import.namespace, import.to);
         let mut destination = Destination::new(import.client.clone(), path, self.dry_run);
-        // The journal goes first, so that the source is cleaned up even if the cluster is unavailable.
-        import
-            .source
-            .finish_undeletions(Some(&destination), self.dry_run)
-            .await?;
-
         let mut report = Report::new(format, SERVER, self.dry_run);
         let mut step = StepReport::default();
         let preparation = import.prepare(&mut step).await;
@@ -197,7 +184,7 @@ impl Vault {
             run_result = result.map_err(CliError::from);
         }
         report.append(&mut step)?;
-        for note in from.take_notes() {
+        for note in directory.into_iter().flat_map(UndeleteDirectory::take_notes) {
             report.note(note);
         }
         if report.has_versions_without_values() {

@@ -99,27 +99,13 @@ impl NamespaceCopy<'_> {
         let options = self.run.options;
         let full_mount = full_path(&self.source.path, mount);
         if let Some(open_log) = options.open_undelete_log.filter(|_| source.has_versions) {
-            source.undeletions = Some(open_log(&full_mount)?);
+            let log = open_log(&full_mount)?;
+            for note in source.copy_deleted(log, options.is_dry_run).await? {
+                self.report.note(note);
+            }
         }
-        let result = self.copy_inventory(&source, mount, inventory).await;
-        for note in source.take_notes() {
-            self.report.note(format!("{full_mount}/{note}"));
-        }
-        result
-    }
-
-    async fn copy_inventory(
-        &mut self,
-        source: &Source,
-        mount: &str,
-        inventory: Inventory,
-    ) -> Result<(), ClientError> {
-        let options = self.run.options;
-        let full_mount = full_path(&self.source.path, mount);
+        let source = &source;
         let mut destination = Destination::new(self.run.client.clone(), full_mount, options.is_dry_run);
-        source
-            .finish_undeletions(Some(&destination), options.is_dry_run)
-            .await?;
         destination.is_missing = self.is_new_mount(mount) && options.is_dry_run;
         destination.value_bytes_max = options.is_dry_run.then_some(self.ledger.value_bytes_max);
         destination.use_batches(options.concurrency);

@@ -114,19 +114,24 @@ impl Destination {
         format!("{} {}", addresses.join(","), self.mount)
     }
 
-    /// Whether an import has copied this version of the secret, with or without its value.
-    pub(super) async fn has_version(
+    /// Whether an import has copied this version with its value, and last saw it deleted. Two dry runs prove that: nothing
+    /// changes if the version is deleted, and it is restored if it is readable. Any other difference hides the proof.
+    pub(super) async fn has_as_deleted(
         &self,
-        secret: ImportSecret<Base64Value>,
-        version: u32,
+        mut secret: ImportSecret<Base64Value>,
+        number: u32,
     ) -> Result<bool, ClientError> {
-        let request = ImportSecret {
-            mount: self.mount.clone(),
-            dry_run: true,
-            ..secret
-        };
-        let response = self.client.import_secret(&request).await?;
-        Ok(!response.missing.contains(&version) && !response.unsure.contains(&version))
+        (secret.mount, secret.active, secret.dry_run) = (self.mount.clone(), None, true);
+        secret.versions.retain(|version| version.version == Some(number));
+        for state in [SourceVersionState::Deleted, SourceVersionState::Enabled] {
+            secret.versions[0].state = state;
+            let mut response = self.client.import_secret(&secret).await?;
+            let is_changed = mem::take(&mut response.changed);
+            if is_changed != (state == SourceVersionState::Enabled) || response != SecretImported::default() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn import_secret(&self, secret: &ImportSecret<Base64Value>) -> Result<SecretImported, ClientError> {
@@ -262,8 +267,7 @@ impl SecretCopy<'_> {
             let marked_position = unsure.iter().position(|number| missing.contains(number));
             let marked_version = marked_position.map(|position| unsure.remove(position));
             if !differences.is_empty() {
-                // Another conflict would keep the mark, so every run would delete the version again.
-                self.left_undeleted = marked_version.filter(|_| differences.len() == 1);
+                self.left_undeleted = marked_version;
                 return Ok(match marked_version {
                     // `--overwrite` must not copy the version.
                     Some(_) => Outcome::Refused(differences.join("; ")),

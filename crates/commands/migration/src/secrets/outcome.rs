@@ -38,7 +38,7 @@ pub struct ImportResult {
     /// Whether the destination had none of its versions.
     #[serde(skip)]
     pub is_new: bool,
-    /// The version that an interrupted import may have left undeleted at the source, if that is the only conflict.
+    /// The version that an interrupted import may have left undeleted at the source.
     #[serde(skip)]
     pub left_undeleted: Option<u32>,
     #[serde(flatten)]

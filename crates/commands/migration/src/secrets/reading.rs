@@ -33,7 +33,7 @@ pub(crate) struct SecretVersions {
     pub(crate) versions: Option<BTreeMap<u32, VersionState>>,
 }
 
-#[derive(Deserialize)]
+#[derive(PartialEq, Deserialize)]
 pub(crate) struct VersionState {
     pub(crate) created_time: String,
     /// Empty if the version is neither deleted nor scheduled for deletion.
@@ -68,23 +68,23 @@ impl SecretVersions {
     }
 
     pub(crate) fn matching(&self, is_match: impl Fn(&VersionState) -> bool) -> BTreeSet<u32> {
-        let versions = self
-            .versions
-            .iter()
-            .flatten()
-            .filter(|(_, state)| is_match(state));
+        let versions = self.versions.iter().flatten();
+        let versions = versions.filter(|(_, state)| is_match(state));
         versions.map(|(version, _)| *version).collect()
+    }
+
+    pub(crate) fn get(&self, version: u32) -> Option<&VersionState> {
+        self.versions.as_ref()?.get(&version)
     }
 
     /// When a version was or will be deleted.
     pub(crate) fn deletion_time(&self, version: u32) -> Option<Timestamp> {
-        self.versions.as_ref()?.get(&version)?.deletion_time.parse().ok()
+        self.get(version)?.deletion_time.parse().ok()
     }
 
     /// `None` if the server reports none.
     pub(crate) fn created_time(&self, version: u32) -> Option<&str> {
-        let state = self.versions.as_ref()?.get(&version)?;
-        Some(state.created_time.as_str()).filter(|time| !time.is_empty())
+        Some(self.get(version)?.created_time.as_str()).filter(|time| !time.is_empty())
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     destination::{self, CopyError, Destination, changed_at_source, source_error},
     outcome::{ImportResult, Outcome},
     reading::{SecretState, SecretVersions, SourceReading, ValueDigest, VersionState},
-    undelete::{UndeleteContext, UndeleteLog},
+    undelete::UndeleteLog,
 };
 use crate::server::{Page, Server, encode_path, full_path};
 use conclave_client::ClientError;
@@ -16,7 +16,7 @@ use conclave_types::{object::Object, plaintext::Plaintext};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::RawValue};
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::atomic::Ordering};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 /// The source KV mount.
 pub struct Source {
@@ -35,8 +35,6 @@ pub struct Source {
     can_look_up_token: bool,
     /// Set if deleted versions are copied with their values.
     pub undeletions: Option<Rc<dyn UndeleteLog>>,
-    /// What was done about the versions that an interrupted import left undeleted.
-    pub(super) notes: RefCell<Vec<String>>,
 }
 
 /// The version settings of a KV v2 mount or secret.
@@ -95,7 +93,6 @@ impl Source {
             rules: Some(KvSettings::default()),
             can_look_up_token: server.is_token_valid().await?,
             undeletions: None,
-            notes: RefCell::default(),
             server,
         };
         if source.has_versions {
@@ -143,14 +140,14 @@ impl Source {
         to: &Destination,
     ) -> Result<(ImportResult, SourceReading), ClientError> {
         let (import_result, reading) = self.copy_once(name, to, None).await?;
-        let (Some(version), Some(_)) = (import_result.left_undeleted, &self.undeletions) else {
+        let (Some(version), Some(log)) = (import_result.left_undeleted, &self.undeletions) else {
             return Ok((import_result, reading));
         };
-        if !to.is_dry_run {
-            match self.delete_again(name, &[version]).await {
-                Err(ClientError::Denied(_)) => return Ok((import_result, reading)),
-                result => result?,
+        match self.delete_again(name, &[version], to.is_dry_run).await {
+            Err(ClientError::Denied(reason)) => {
+                return Ok((ImportResult::secret(name, Outcome::Refused(reason)), reading));
             }
+            note => note?.iter().for_each(|note| log.report(note)),
         }
         self.copy_once(name, to, Some(version)).await
     }
@@ -194,16 +191,9 @@ impl Source {
         let values = RefCell::new(BTreeMap::new());
         let read = async |version: u32| {
             let read_value = self.version_value(&path, version, versions.as_ref());
-            let value = match &self.undeletions {
-                Some(undeletions) if deleted_versions.contains(&version) => {
-                    let created_time = versions
-                        .as_ref()
-                        .and_then(|versions| versions.created_time(version));
-                    let context = UndeleteContext {
-                        created_time: created_time.map(str::to_owned),
-                        destination: to.marks_undeletions.load(Ordering::Relaxed).then(|| to.id()),
-                    };
-                    self.while_undeleted(&**undeletions, name, version, context, read_value)
+            let value = match (&self.undeletions, &versions) {
+                (Some(log), Some(versions)) if deleted_versions.contains(&version) => {
+                    self.while_undeleted(&**log, name, version, versions, to, read_value)
                         .await
                 }
                 _ => read_value.await,
@@ -230,10 +220,8 @@ impl Source {
         if !self.has_versions {
             return Ok(Some(SecretState::default()));
         }
-        let metadata: Option<Metadata> = self
-            .server
-            .read(&format!("{}/metadata/{name}", self.path))
-            .await?;
+        let path = format!("{}/metadata/{name}", self.path);
+        let metadata: Option<Metadata> = self.server.read(&path).await?;
         Ok(metadata.map(|metadata| {
             let mut settings = json!(metadata.rules);
             settings["custom_metadata"] = json!(metadata.custom_metadata.unwrap_or_default());

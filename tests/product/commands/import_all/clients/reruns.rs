@@ -457,21 +457,7 @@ async fn a_version_that_was_left_undeleted_is_never_copied_as_readable() {
         return;
     };
     let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
-    put(vault, "a", "HIDDEN-1").await;
-    vault.delete("kv/data/a").await;
-    let is_undeleted = AtomicBool::new(false);
-    servers.source.intercept(move |request| {
-        is_undeleted.fetch_or(request.path.ends_with("/kv/undelete/a"), SeqCst);
-        let is_denied = is_undeleted.load(SeqCst) && request.path.ends_with("/kv/delete/a");
-        async move { is_denied.then(|| Reply::with(403, json!({"errors": ["denied"]}))) }.boxed()
-    });
-    let directory = |name: &str| servers.cluster.path().join(name).display().to_string();
-    servers
-        .importer()
-        .text(&["--undelete", &directory("lost")], 6)
-        .await;
-    servers.source.intercept(|_| async { None }.boxed());
-    assert_eq!(vault.status("kv/data/a").await, 200);
+    leave_undeleted(&servers).await;
 
     let one_mount = servers
         .importer()
@@ -488,11 +474,35 @@ async fn a_version_that_was_left_undeleted_is_never_copied_as_readable() {
     }
     assert_eq!(conclave.status("kv/data/a").await, 404);
 
-    servers.import(&["--undelete", &directory("new")], 0).await;
+    let directory = servers.cluster.path().join("new").display().to_string();
+    servers.import(&["--undelete", &directory], 0).await;
     for server in [vault, conclave] {
         assert_eq!(server.status("kv/data/a").await, 404);
     }
     servers.import(&[], 0).await;
+}
+
+#[tokio::test]
+async fn an_overwrite_does_not_copy_a_version_that_was_left_undeleted_after_a_local_write() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&servers.vault.root, &Api::of_cluster(&servers.cluster));
+    leave_undeleted(&servers).await;
+    put(conclave, "a", "HIDDEN-local").await;
+    assert_eq!(
+        servers.import(&["--overwrite", "kv/a"], 5).await.status("kv/a"),
+        "rejected"
+    );
+    assert_eq!(conclave.read("kv/data/a").await["data"]["value"], "HIDDEN-local");
+
+    let directory = servers.cluster.path().join("new").display().to_string();
+    servers
+        .import(&["--overwrite", "kv/a", "--undelete", &directory], 0)
+        .await;
+    for server in [vault, conclave] {
+        assert_eq!(server.status("kv/data/a").await, 404);
+    }
 }
 
 #[tokio::test]
@@ -633,6 +643,23 @@ fn counts(report: &Report) -> (usize, usize) {
         count("compared_now") + count("verified_earlier")
     );
     (count("compared_now"), count("verified_earlier"))
+}
+
+/// Lets an import fail while the only version of `kv/a` is undeleted.
+async fn leave_undeleted(servers: &Servers) {
+    let vault = &servers.vault.root;
+    put(vault, "a", "HIDDEN-1").await;
+    vault.delete("kv/data/a").await;
+    let is_undeleted = AtomicBool::new(false);
+    servers.source.intercept(move |request| {
+        is_undeleted.fetch_or(request.path.ends_with("/kv/undelete/a"), SeqCst);
+        let is_denied = is_undeleted.load(SeqCst) && request.path.ends_with("/kv/delete/a");
+        async move { is_denied.then(|| Reply::with(403, json!({"errors": ["denied"]}))) }.boxed()
+    });
+    let directory = servers.cluster.path().join("lost").display().to_string();
+    servers.importer().text(&["--undelete", &directory], 6).await;
+    servers.source.intercept(|_| async { None }.boxed());
+    assert_eq!(vault.status("kv/data/a").await, 200);
 }
 
 async fn enable_kv(vault: &Api) {
