@@ -107,6 +107,10 @@ impl Vault {
     pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let open = |path| UndeleteDirectory::open(path, &self.address, format);
         let directory = self.undelete.as_deref().map(open).transpose()?;
+        let _lock = match &directory {
+            Some(directory) => directory.lock().await,
+            None => None,
+        };
         let run_result = match self.whole.all {
             true => self.copy_whole_server(format, directory.as_ref()).await,
             false => self.copy(format, directory.as_ref()).await,

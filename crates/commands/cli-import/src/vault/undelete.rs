@@ -34,8 +34,9 @@ use std::{
     iter,
     path::{Path, PathBuf},
     rc::Rc,
+    time::Duration,
 };
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::sleep};
 
 /// The directory of `--undelete`.
 pub(super) struct UndeleteDirectory {
@@ -76,6 +77,7 @@ const JOURNAL_EXTENSION: &str = "undeleted";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The length of the hash that names a file or a subdirectory.
 const NAME_BYTES: usize = 16;
+const LOCK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl UndeleteDirectory {
     /// Creates the directory if necessary. `address` is the source server's.
@@ -89,6 +91,25 @@ impl UndeleteDirectory {
                 printed: RefCell::default(),
             }),
         })
+    }
+
+    /// Waits for any other import with this directory, whose files are not leftovers. `None` if the file system has no locks.
+    pub(super) async fn lock(&self) -> Option<fs::File> {
+        let (directory, mut has_waited) = (fs::File::open(&self.path).ok()?, false);
+        loop {
+            match directory.try_lock() {
+                Ok(()) => return Some(directory),
+                Err(fs::TryLockError::Error(_)) => return None,
+                Err(fs::TryLockError::WouldBlock) if has_waited => sleep(LOCK_INTERVAL).await,
+                Err(fs::TryLockError::WouldBlock) => {
+                    let path = self.path.display();
+                    self.notes
+                        .format
+                        .warn(&format!("waiting for another import that uses {path}"));
+                    has_waited = true;
+                }
+            }
+        }
     }
 
     /// The journal for the only mount of an import. `mount` is its path from the root namespace.
@@ -361,6 +382,19 @@ fn journal_error(path: &Path, error: &io::Error) -> CliError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
+
+    #[tokio::test]
+    async fn an_import_waits_for_another_one_with_the_same_directory() {
+        let parent = tempfile::tempdir().expect("a temporary directory");
+        let open =
+            || UndeleteDirectory::open(parent.path(), "https://source", Format::Text).expect("it opens");
+        let (first, second) = (open(), open());
+        let lock = first.lock().await.expect("it is locked");
+        assert!(second.lock().now_or_never().is_none());
+        drop(lock);
+        assert!(second.lock().await.is_some());
+    }
 
     #[tokio::test]
     async fn next_import_finds_the_journals_of_both_forms() {
