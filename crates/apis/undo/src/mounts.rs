@@ -178,7 +178,8 @@ pub(super) async fn check_all(
     let mut replaced = BTreeSet::new();
     for (namespace, path) in candidates {
         let location = Location::new(Some(&namespace), Some(&path));
-        if let Some(obstacle) = replacement(api, &location, to_ms).await? {
+        let path_events = events_at(api, &location, to_ms).await?;
+        if let Some(obstacle) = replacement(api, &location, &path_events).await? {
             report.obstacles.push(obstacle);
             replaced.insert((namespace, path));
         }
