@@ -165,7 +165,7 @@ impl UndeleteDirectory {
             self.notes.format.print_to(Stream::Error, &json, || {
                 format!(
                     "{}/{}: version {versions} may be left undeleted at the source. Repeat that import with the same \
-                     --undelete, or delete the version there and remove {file}",
+                     --undelete, or delete the version there and remove {file}. If that mount was moved, delete it at the new path",
                     entry.store, entry.secret
                 )
             })?;
