@@ -266,11 +266,15 @@ async fn none_of_several_former_login_names_is_guessed() {
     for name in ["id-ada", "ada-2"] {
         assert_contains(&output, &format!("`conclave user link {id} auth/jwt/{name}`"));
     }
-    // An unused login may be an administrator's, and this fixture's token does not count as another one.
     fixture
-        .cluster
-        .succeed(&["user", "link", &id, "auth/jwt/id-ada", "--yes"]);
+        .run(&format!("user link {id} auth/jwt/id-ada --yes"))
+        .await;
     assert!(jwt_login(&fixture, &issuer, "jwt", "id-ada").await.is_none());
+
+    // The link is only a block, so the name does not get the person's access.
+    fixture.run(&format!("user enable {id}")).await;
+    let caller = jwt_login(&fixture, &issuer, "jwt", "id-ada").await;
+    assert_ne!(entity_id(&caller.expect("a login")).await, id);
 }
 
 #[tokio::test]

@@ -154,9 +154,12 @@ impl Linking {
     }
 
     async fn link_login(&mut self) -> Result<(), TaskError> {
+        // An offboarded person's former name may be a stranger's at this auth method, so it is only blocked.
+        let mut is_block = false;
         let other = match self.login.starts_with("auth/") {
             true => match account_at(&self.inquiry, &self.login).await {
                 Err(error) if error.code == ErrorCode::NotFound => {
+                    is_block = self.account.person.is_disabled;
                     self.former_account().await?.ok_or(error)?
                 }
                 account => account?,
@@ -172,7 +175,9 @@ impl Linking {
         check_compatible(&self.account, &other)?;
         let (name, other_name) = (&self.account.person.name, directory::describe(&other.person));
         if self.account.person.is_disabled {
-            check_removable(&self.inquiry, &other).await?;
+            if !is_block {
+                check_removable(&self.inquiry, &other).await?;
+            }
             self.report.warnings.push(format!(
                 "{name} is disabled, so this locks out {other_name} too. Repeat `conclave user offboard` to cover it."
             ));
@@ -188,7 +193,10 @@ impl Linking {
                 login.name
             ));
             self.prepare(ALIAS_PATH).await?;
-            let alias = json!({ "name": login.name, "mount_accessor": login.accessor, "canonical_id": self.account.person.id });
+            let mut alias = json!({ "name": login.name, "mount_accessor": login.accessor, "canonical_id": self.account.person.id });
+            if is_block {
+                alias["custom_metadata"] = json!({ (blocks::BLOCK_KEY): "true" });
+            }
             return self.write("alias", ALIAS_PATH, alias).await;
         }
         self.prepare(MERGE_PATH).await?;
