@@ -442,6 +442,10 @@ async fn a_path_that_passed_to_another_namespace_is_not_changed() {
     admin.succeed("mount create a/kv");
     admin.succeed("namespace create b");
     admin.succeed("mount create kv --namespace b");
+    admin.succeed("mount create kept/kv");
+    let all = "create read update delete list";
+    let member = admin.with_rules("member", &[("a/kv/*", all), ("b/kv/*", all), ("kept/kv/*", all)]);
+    put(&admin, "kept/kv//db", "one");
     put(&admin, "other", "one");
     let time = start_of_last_change(&admin);
     for command in [
@@ -457,8 +461,12 @@ async fn a_path_that_passed_to_another_namespace_is_not_changed() {
         put(&admin, &format!("{mount}//db"), "new");
         let undo = format!("undo --to {time} --mount {mount} --delete-new --yes");
         admin.expect(&undo, 1, &[reason]);
+        member.expect(&undo, 1, &["whether it was deleted or replaced"]);
         assert_eq!(admin.succeed(&format!("get {mount}//db")), "new");
     }
+    put(&admin, "kept/kv//db", "two");
+    member.succeed(&format!("undo --to {time} --mount kept/kv --yes"));
+    assert_eq!(admin.succeed("get kept/kv//db"), "one");
 }
 
 #[tokio::test]

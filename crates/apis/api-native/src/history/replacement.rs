@@ -34,7 +34,7 @@ impl<'a> PathQuery<'a> {
         let (path, is_mount) = (full_path(namespace, name), kind == "mount");
         let is_match = |mount: &KnownMount| match is_mount {
             true => mount.full_path() == path,
-            false => format!("{}/", mount.namespace).starts_with(&path),
+            false => mount.full_path().starts_with(&path),
         };
         let mounts = locations.usable_mounts(call, is_match).await?;
         let present_mount = mounts.first().filter(|_| is_mount);
