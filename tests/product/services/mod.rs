@@ -1,5 +1,6 @@
 //! The audit log, sealing, scheduled backups and monitoring.
 
+pub(crate) mod aggregated_audit;
 pub(crate) mod audit_devices;
 pub(crate) mod audit_export;
 pub(crate) mod audit_identity;

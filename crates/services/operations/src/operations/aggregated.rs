@@ -20,19 +20,21 @@ use conclave_cluster::{
     command::{AuditedDenial, Command, MetadataRead, Operation},
     model::Action,
 };
-use conclave_types::name::FullName;
 use std::{
     collections::BTreeSet,
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 const LOG_TARGET: &str = "conclave::operations::shared";
 
-/// How often due entries are written, and the timeout for writing them.
+/// How often due entries are written.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for writing them. It outlasts an outage, because only a retry of the same proposal is recognized as a
+/// duplicate (rule 5). An entry that timed out is proposed anew, and can be logged twice.
+const TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The pending aggregated entries, by kind. Clones share the counts.
 #[derive(Clone)]
@@ -206,31 +208,38 @@ impl AggregatedEntries {
 /// Writes aggregated entries as their windows end, until [`Operations`] is dropped.
 pub(super) async fn write_periodically(operations: Weak<Operations>) {
     loop {
-        tokio::time::sleep(FLUSH_INTERVAL).await;
+        sleep(FLUSH_INTERVAL).await;
         let Some(operations) = operations.upgrade() else {
             return;
         };
-        operations.end_key_windows();
-        operations.end_read_windows();
+        operations.end_windows();
         // A sealed node keeps counting until it is unsealed.
         if operations.sealer.keyring().is_err() {
             continue;
         }
-        let deadline = Instant::now() + TIMEOUT;
-        operations
-            .write_aggregated(deadline, |counts| counts.take_ended(Instant::now()))
-            .await;
-        operations
-            .write_identical_reads(deadline, |reads| reads.take_ended(Instant::now()))
-            .await;
-        operations
-            .write_key_use_counts(Some(Instant::now()), deadline)
-            .await;
-        operations.write_read_counts(Some(Instant::now()), deadline).await;
+        // Windows end, and their keys are wiped, also while the write waits for a quorum.
+        let mut write = pin!(operations.write_due_entries(Instant::now() + TIMEOUT));
+        while timeout(FLUSH_INTERVAL, &mut write).await.is_err() {
+            operations.end_windows();
+        }
     }
 }
 
 impl Operations {
+    fn end_windows(&self) {
+        self.end_key_windows();
+        self.end_read_windows();
+    }
+
+    async fn write_due_entries(&self, deadline: Instant) {
+        self.write_aggregated(deadline, |counts| counts.take_ended(Instant::now()))
+            .await;
+        self.write_identical_reads(deadline, |reads| reads.take_ended(Instant::now()))
+            .await;
+        self.write_key_use_counts(Some(Instant::now()), deadline).await;
+        self.write_read_counts(Some(Instant::now()), deadline).await;
+    }
+
     /// Takes audit entries for an unauthenticated caller, if the budget can spare them.
     pub fn take_anonymous_entries(&self, entries: u32) -> bool {
         self.aggregates
@@ -298,16 +307,15 @@ impl Operations {
         entry: &AggregatedEntry,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let keyring = self.sealer.keyring()?;
         let subject = entry.subject.subject();
-        let name: Option<&FullName> = match subject {
-            Subject::Secret(name) => Some(name),
+        let name_key = match subject {
+            Subject::Secret(name) => Some(self.sealer.keyring()?.name_key(name)),
             Subject::Store(_) | Subject::Other(_) | Subject::Several => None,
         };
         let operation = match kind {
             AggregateKind::Refusals | AggregateKind::RejectedCredentials | AggregateKind::OverRate => {
                 Operation::Refuse(AuditedDenial {
-                    place: name.map(|name| keyring.name_key(name)),
+                    place: name_key,
                     version: None,
                     attempts: entry.attempts,
                 })
@@ -360,6 +368,8 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let keyring = self.sealer.keyring()?;
         let step = record.step_for(&self.cluster, &keyring, &entry.caller, entry.action, operation);
+        // A node that is sealed during the wait must not keep its keys.
+        drop(keyring);
         let command = Command {
             guards: Vec::new(),
             steps: vec![step],
