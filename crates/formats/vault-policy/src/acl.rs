@@ -349,9 +349,12 @@ impl Acl {
             parameters: Parameters::None,
             wrap_for: None,
         };
-        let top = full_path(namespace, directory);
+        // One rule set must decide all the paths: either each has a case-insensitive name, or none has.
+        let has_one_rule_set =
+            case_folding::is_name_directory(directory) || !case_folding::may_have_name_below(directory);
+        let (rules, top) = rules.for_path(namespace, directory);
         let directory_rules = rules.rules_for_directory(&top);
-        !case_folding::may_have_name_below(directory)
+        has_one_rule_set
             && rules.longest_prefix(&top).is_some()
             && directory_rules
                 .iter()
@@ -1212,6 +1215,32 @@ mod tests {
         ] {
             let exception = format!("path {path:?} {{ capabilities = [\"list\"] }}");
             assert!(!allows_all(acl(&[all, exception.as_str()])), "{path}");
+        }
+    }
+
+    #[test]
+    fn an_exception_for_a_role_applies_in_every_spelling() {
+        let all = r#"path "*" { capabilities = ["read"] }"#;
+        let allows_all = |acl: Acl| acl.allows_all_reads_below(&ROOT, "auth/Apps/role/");
+        assert!(allows_all(acl(&[DEFAULT, all])));
+        assert!(!allows_all(acl(&[DEFAULT])));
+        assert!(!acl(&[all]).allows_all_reads_below(&ROOT, "auth/Apps/"));
+        for (path, is_exception) in [
+            ("auth/Apps/role/Web", true),
+            ("auth/Apps/role/W*", true),
+            ("auth/Apps/*", true),
+            ("auth/+/role/Web", true),
+            ("auth/Apps/+/Web", true),
+            ("auth/apps/role/Web", false),
+        ] {
+            let denial = format!("path {path:?} {{ capabilities = [\"deny\"] }}");
+            let acl = acl(&[all, denial.as_str()]);
+            let is_denied = acl.decide(&request(Read, "auth/Apps/role/web")).is_none();
+            assert_eq!(
+                (is_denied, !allows_all(acl)),
+                (is_exception, is_exception),
+                "{path}"
+            );
         }
     }
 

@@ -38,6 +38,11 @@ pub(super) fn may_have_name_below(directory: &str) -> bool {
     prefixes.any(|prefix| prefix.starts_with(directory) || directory.starts_with(prefix))
 }
 
+/// Whether such a name starts right after this directory. Folding then changes only what follows the directory.
+pub(super) fn is_name_directory(directory: &str) -> bool {
+    name_offset(directory) == Some(directory.len())
+}
+
 /// The start of a path that folding cannot have changed in a mount's path. Only that of an auth mount can have such a name, and
 /// only after its first segment.
 pub(super) fn unfolded_mount_prefix(path: &str) -> &str {

@@ -192,6 +192,24 @@ async fn holders_are_shown_or_unknown() {
         assert_eq!(admin.json("policy holders by-id")["counts"]["role"], count);
     }
 
+    // One unreadable role is reported, whether or not it has the policy.
+    for (name, denied_role, count, is_unknown) in [
+        ("all-roles", "missing", 1, false),
+        ("not-other", "OTHER", 1, true),
+        ("not-app", "App", 0, true),
+    ] {
+        let denied_path = format!("auth/machines/role/{denied_role}");
+        let rules = [
+            ("auth/machines/role/*", "read list"),
+            (denied_path.as_str(), "deny"),
+        ];
+        let holders = admin.with_rules(name, &rules).json("policy holders web");
+        let unknown = holders["unknown"].as_array().unwrap();
+        let has_unknown = unknown.iter().any(|unknown| unknown["mount"] == "auth/machines/");
+        let role_count = holders["counts"]["role"].as_u64().unwrap_or(0);
+        assert_eq!((role_count, has_unknown), (count, is_unknown), "{name}");
+    }
+
     let rules = [
         ("sys/policies/acl/web", "delete"),
         ("auth/machines/role/", "list"),

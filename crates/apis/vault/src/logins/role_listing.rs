@@ -34,6 +34,8 @@ pub struct RoleListing<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct HolderFilter<'a> {
     pub(crate) policy: &'a str,
+    /// Whether `may_read` is certain to accept every name, so that none needs a check.
+    pub(crate) may_read_all: bool,
     /// Takes the name of a user or role.
     pub(crate) may_read: &'a (dyn Fn(&str) -> bool + Sync),
 }
@@ -292,6 +294,7 @@ impl<'a> RoleListing<'a> {
         let mut names = Vec::new();
         match self.after {
             Some(after) => holder_names.retain(|name| name[prefix.len()..] > *after),
+            None if filter.may_read_all => {}
             None => {
                 let mut all_names = self.names_with_key(ANY_ROLE_KEY, describe).await?.into_iter();
                 names.extend(all_names.find(|name| !(filter.may_read)(&name[prefix.len()..])));

@@ -118,6 +118,9 @@ impl HolderSearch<'_> {
         let may_read = |name: &str| {
             !has_use_limit && visibility::may(call, Operation::Read, &format!("{directory}{name}"))
         };
+        let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl());
+        let may_read_all =
+            !has_use_limit && acl.is_none_or(|acl| acl.allows_all_reads_below(namespace, &directory));
         let mut after: Option<String> = None;
         loop {
             let listing = RoleListing {
@@ -128,6 +131,7 @@ impl HolderSearch<'_> {
                 only: None,
                 holders: Some(HolderFilter {
                     policy: &policy,
+                    may_read_all,
                     may_read: &may_read,
                 }),
             };
