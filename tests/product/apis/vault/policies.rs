@@ -1,7 +1,7 @@
 //! Managing ACL policies, and their survival of a restore.
 
 use conclave_testkit::{
-    TestCluster,
+    TIMEOUT, TestCluster, eventually,
     setec::{TestResponse, send},
     vault::Vault,
 };
@@ -38,6 +38,27 @@ async fn policies_are_written_read_listed_and_deleted() {
     // Policy changes are audited.
     let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
     assert!(log.contains("vault policy team/b"), "{log}");
+}
+
+#[tokio::test]
+async fn an_expired_policy_leaves_the_list_without_a_write() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    for (name, ttl) in [("lasting", "1h"), ("brief", "2s")] {
+        let body = json!({ "policy": TEXT, "ttl": ttl });
+        root.post(&format!("sys/policies/acl/{name}"), body)
+            .await
+            .expect(204);
+    }
+    eventually("the policy is not listed", TIMEOUT, async || {
+        let response = send(root.request("LIST", "sys/policies/acl")).await;
+        let names = response.expect(200).json()["data"]["keys"].clone();
+        match names == json!(["default", "lasting", "root"]) {
+            true => Ok(()),
+            false => Err(names.to_string()),
+        }
+    })
+    .await;
 }
 
 #[tokio::test]

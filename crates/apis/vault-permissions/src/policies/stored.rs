@@ -10,6 +10,7 @@ use conclave_vault_policy::{self as policy, GrantedPolicy, Policy, TemplateOptio
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{
+    convert::Infallible,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -164,17 +165,32 @@ pub(crate) fn effective(
     stored_policy.filter(is_unexpired).or_else(|| built_in(name))
 }
 
+/// The sorted names of a namespace's stored policies, each with the time from which it is not listed.
+struct PolicyNameIndex(Vec<(String, Option<u64>)>);
+
+impl PolicyNameIndex {
+    fn build(records: &Records) -> Self {
+        let mut entries = Vec::new();
+        for (name, stored_policy) in records.all::<StoredPolicy>() {
+            // A corrupt policy is listed, so that an operator can find it. An expired one gives way to the built-in one.
+            let expires_ms = stored_policy.ok().and_then(|policy| policy.fields.expires_ms);
+            entries.push((name.to_owned(), expires_ms.filter(|_| built_in(name).is_none())));
+        }
+        entries.sort_unstable();
+        Self(entries)
+    }
+}
+
 /// The sorted names of all policies that can be assigned, except `root`.
 pub fn names(records: &Records, now_ms: u64) -> Vec<String> {
-    let mut names = Vec::new();
-    for (name, stored_policy) in records.all::<StoredPolicy>() {
-        // A corrupt policy is listed, so that an operator can find it.
-        let in_effect = stored_policy.map(|stored_policy| effective(Some(stored_policy), name, now_ms));
-        if !matches!(in_effect, Ok(None)) {
-            names.push(name.to_owned());
+    let build = || Ok::<_, Infallible>(PolicyNameIndex::build(records));
+    let Ok(name_index) = records.index_of(&[StoredPolicy::KIND], build);
+    let mut names = Vec::with_capacity(name_index.0.len());
+    for (name, expires_ms) in &name_index.0 {
+        if expires_ms.is_none_or(|expires_ms| now_ms < expires_ms) {
+            names.push(name.clone());
         }
     }
-    names.sort_unstable();
     if let Err(index) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT)) {
         names.insert(index, DEFAULT.to_owned());
     }
