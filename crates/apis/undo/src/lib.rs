@@ -6,6 +6,7 @@
 //! | `selection` | checks the time, mount and name of a return to a time |
 //! | `mounts` | checks that a mount is the one of that time |
 //! | `namespaces` | checks that a namespace is the one of that time |
+//! | `advice` | the commands that bring a mount or a namespace back |
 //! | `memberships` | lists the memberships that an undo of users or people leaves changed |
 //! | `secrets` | plans and executes the steps for secrets |
 //! | `configuration` | the same for policies, groups, people, roles and settings |
@@ -17,6 +18,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod advice;
 mod configuration;
 mod memberships;
 mod mounts;
@@ -149,10 +151,10 @@ fn obstacle(subject: &str, reason: impl Into<String>) -> UndoObstacle {
     }
 }
 
-/// The end of a printed command that acts in this namespace.
+/// The end of a printed command that acts in this namespace, whichever the user's context or project selects.
 fn namespace_option(namespace: &str) -> String {
     match namespace {
-        "" => String::new(),
+        "" => " --namespace root".to_owned(),
         _ => format!(" --namespace {}", shell_word(namespace)),
     }
 }

@@ -1,20 +1,18 @@
 //! Checks that the mounts in a return to a time are those of that time.
 
 use crate::{
-    namespace_option, obstacle, run_in_order,
+    advice::VisibleMounts,
+    obstacle, run_in_order,
     selection::{HIDDEN_REPLACEMENT, directories_of},
     timeline::{Entry, Events},
 };
 use conclave_proto::{
     history::{ConfigurationEvent, ConfigurationFilter, SecretFilter},
-    mount_query::MountQuery,
     store::Location,
     tasks::undo::{UndoObstacle, UndoReport, UndoRequest},
-    views::MountList,
 };
-use conclave_tasks::{Api, TaskError, permissions::unless_denied};
-use conclave_types::shell::shell_word;
-use serde_json::{Map, Value, json};
+use conclave_tasks::{Api, TaskError};
+use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Lists an obstacle if another mount was at the selected path at that time. A filter selects only the present one.
@@ -69,7 +67,6 @@ async fn replacement(
     events: &Events,
 ) -> Result<Option<UndoObstacle>, TaskError> {
     let namespace = location.namespace.as_deref().unwrap_or_default();
-    let path = location.mount.as_deref().unwrap_or("secret");
     let subject = format!("mount {location}");
     if events.may_hide_replacement() {
         return Ok(Some(obstacle(&subject, HIDDEN_REPLACEMENT)));
@@ -82,14 +79,10 @@ async fn replacement(
         return Ok(None);
     };
 
-    let route = MountQuery::default().with_accessor(accessor).route();
-    let body = json!({ "namespace": location.namespace });
-    let list: Option<MountList> = unless_denied(api.native_post(&route, &body).await)?;
-    let mut mounts = list.iter().flat_map(|list| &list.mounts);
-    let is_mounted = mounts.any(|mount| mount.accessor == accessor && mount.namespace == namespace);
-    let move_back = after_freeing(location, present, move_command(location, accessor, path));
-    let restore = restore_advice(location, present, accessor);
-    let advice = if is_mounted {
+    let mounts = VisibleMounts::read(api, Some(namespace)).await?;
+    let move_back = run_in_order(&mounts.move_back(location, present, accessor));
+    let restore = restore_advice(&mounts, location, present, accessor);
+    let advice = if mounts.contains(namespace, accessor) {
         format!("It was moved. To move it back, {move_back}")
     } else if events.is_restricted {
         // The list may lack a mount that exists.
@@ -105,33 +98,14 @@ async fn replacement(
 }
 
 /// How to restore a deleted mount at `location`, where the mount with the accessor `present` is now.
-fn restore_advice(location: &Location, present: Option<&str>, accessor: &str) -> String {
-    // Unlike `mount move`, it has no --namespace, and takes a path from the root namespace.
-    let command = format!(
-        "conclave mount restore {accessor} --to {}",
-        shell_word(&location.to_string())
-    );
-    format!(
-        "If `conclave mount deleted` lists {accessor}, {}",
-        after_freeing(location, present, command)
-    )
-}
-
-/// Advice to move the mount with the accessor `present` away from `location`, and then to run `command`.
-fn after_freeing(location: &Location, present: Option<&str>, command: String) -> String {
-    let path = location.mount.as_deref().unwrap_or("secret");
-    let move_away = present.map(|accessor| {
-        // The accessor's digits make the new path unique.
-        let digits = accessor.rsplit_once('_').map_or(accessor, |(_, digits)| digits);
-        move_command(location, accessor, &format!("{path}-{digits}"))
-    });
-    run_in_order(&Vec::from_iter(move_away.into_iter().chain([command])))
-}
-
-/// The command that moves a mount to `path` in the namespace of `location`.
-fn move_command(location: &Location, accessor: &str, path: &str) -> String {
-    let option = namespace_option(location.namespace.as_deref().unwrap_or_default());
-    format!("conclave mount move {accessor} {}{option}", shell_word(path))
+fn restore_advice(
+    mounts: &VisibleMounts,
+    location: &Location,
+    present: Option<&str>,
+    accessor: &str,
+) -> String {
+    let steps = run_in_order(&mounts.restore(location, present, accessor));
+    format!("If `conclave mount deleted` lists {accessor}, {steps}")
 }
 
 /// For configuration without a selected mount: lists the mounts that are gone or replaced since that time, and removes the
@@ -162,7 +136,10 @@ pub(super) async fn check_all(
     let events = Events::of_configuration(api, mounts, to_ms, None).await?;
     // Without a kind, the plan has the mounts' own events, and reports hidden ones.
     if let Some(kind) = kind {
-        list_deleted(&events, kind, report);
+        if !events.objects.is_empty() {
+            let mounts = VisibleMounts::read(api, filter.namespace.as_deref()).await?;
+            list_deleted(&events, &mounts, kind, report);
+        }
         if events.has_hidden_events && filter.name.is_none() {
             let reason = "one may be gone since that time, with all that it had; select a mount with --mount";
             report
@@ -193,7 +170,7 @@ fn mount_of(entry: &Entry<ConfigurationEvent>) -> Option<(String, String)> {
 }
 
 /// Lists an obstacle for each mount that can store this kind, and that is gone according to these events.
-fn list_deleted(events: &Events, kind: &str, report: &mut UndoReport) {
+fn list_deleted(events: &Events, mounts: &VisibleMounts, kind: &str, report: &mut UndoReport) {
     let (mut earlier, mut present) = (BTreeMap::new(), BTreeMap::new());
     for Entry { event, .. } in &events.objects {
         earlier.entry(&event.object).or_insert(event);
@@ -217,7 +194,7 @@ fn list_deleted(events: &Events, kind: &str, report: &mut UndoReport) {
             let advice = match event.namespace.as_deref() {
                 Some(namespace) => {
                     let location = Location::new(Some(namespace), Some(&event.name));
-                    restore_advice(&location, present[&event.object], accessor)
+                    restore_advice(mounts, &location, present[&event.object], accessor)
                 }
                 None => "Restore its namespace first".to_owned(),
             };

@@ -2,6 +2,7 @@
 //! namespace at a path.
 
 use crate::{
+    advice::{VisibleMounts, child_path},
     obstacle, run_in_order,
     selection::HIDDEN_REPLACEMENT,
     timeline::{Entry, Events},
@@ -11,19 +12,15 @@ use conclave_proto::{
     restore::RemovedNamespaces,
     store::Location,
     tasks::undo::{UndoReport, UndoRequest},
-    views::NamespaceList,
 };
 use conclave_tasks::{Api, TaskError, permissions::unless_denied};
-use conclave_types::{RECOVERY_PERIOD, shell::shell_word};
+use conclave_types::RECOVERY_PERIOD;
 use jiff::Timestamp;
-use serde_json::json;
 use std::collections::BTreeSet;
 
 const RECOVERY_PERIOD_MS: u64 = RECOVERY_PERIOD.as_secs() * 1_000;
 /// A list of deleted namespaces with this length may be truncated.
 const LISTED_MAX: usize = 10_000;
-/// The most descendants of a new namespace whose deletion is printed.
-const DESCENDANTS_MAX: usize = 20;
 
 const UNPROVEN: &str = "it was deleted since that time, and the restored one may be another that had this path. Check its \
                         contents, and whether `conclave namespace deleted` still lists the path. `conclave undo CHANGE` \
@@ -148,11 +145,14 @@ async fn why_not_back(api: &Api, parent: &str, name: &str, to_ms: u64) -> Result
         return Ok((!is_back).then(|| UNPROVEN.to_owned()));
     }
 
-    let (mut reason, mut commands) = ("it was deleted since that time".to_owned(), Vec::new());
-    if last.is_some_and(is_arrival) {
+    let mounts = VisibleMounts::read(api, Some(parent)).await?;
+    let mut reason = "it was deleted since that time".to_owned();
+    let mut commands = if last.is_some_and(is_arrival) {
         reason.push_str(", and a new one at its path has none of its data");
-        commands = delete_commands(api, &path).await?;
-    }
+        mounts.delete_namespace(&path)
+    } else {
+        mounts.free(&Location::new(Some(parent), Some(name)), None)
+    };
     let id = original.map_or("ID", |namespace| namespace.id.as_str());
     commands.push(format!("conclave namespace restore {id}"));
     let steps = run_in_order(&commands);
@@ -163,23 +163,6 @@ async fn why_not_back(api: &Api, parent: &str, name: &str, to_ms: u64) -> Result
         ),
         None => format!("{reason}. If `conclave namespace deleted` shows its ID, {steps}"),
     }))
-}
-
-/// The commands that free the path of a namespace, which cannot move. Children precede their parents.
-async fn delete_commands(api: &Api, path: &str) -> Result<Vec<String>, TaskError> {
-    let body = json!({ "namespace": path });
-    let list: Option<NamespaceList> = unless_denied(api.native_post("namespaces/list", &body).await)?;
-    let namespaces = list.unwrap_or_default().namespaces;
-    let descendants = BTreeSet::from_iter(namespaces.iter().map(|namespace| namespace.path.as_str()));
-    let paths = descendants.into_iter().rev().take(DESCENDANTS_MAX).chain([path]);
-    // Without the option, the path would be relative to the namespace of the caller's context.
-    Ok(paths
-        .map(|path| format!("conclave namespace delete {} --namespace root", shell_word(path)))
-        .collect())
-}
-
-fn child_path(parent: &str, name: &str) -> String {
-    format!("{parent}/{name}").trim_start_matches('/').to_owned()
 }
 
 fn is_deletion(entry: &NamespaceEntry) -> bool {

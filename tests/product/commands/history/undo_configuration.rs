@@ -89,7 +89,11 @@ async fn credentials_and_mounts_are_not_revived() {
     admin.expect(&undo_last(&admin), 1, &["no mount"]);
     admin.succeed("mount create old");
     admin.succeed("mount move old new --yes");
-    admin.expect(&undo_last(&admin), 1, &["`conclave mount move new/ old/`"]);
+    admin.expect(
+        &undo_last(&admin),
+        1,
+        &["`conclave mount move kv_", " old --namespace root`"],
+    );
     admin.add_user("ada", "token_policies=web");
     admin.succeed_with(
         "api write auth/userpass/users/ada password=- token_policies=other",
@@ -468,7 +472,7 @@ async fn a_printed_name_selects_a_person_and_a_recreated_group_is_listed() {
         "undo --to {} --kind user --name mal --yes",
         start_of_last_change(&admin)
     );
-    admin.expect(&undo, 1, &["--kind group --name ops`"]);
+    admin.expect(&undo, 1, &["--kind group --name ops --namespace root`"]);
     admin.expect("user history mal", 0, &["conclave history --kind group"]);
 }
 
@@ -530,7 +534,7 @@ async fn an_undo_of_a_user_fails_until_their_memberships_are_back() {
     let time = start_of_last_change(&admin);
     admin.succeed("group update ops --remove-member user:ada");
     let undo = format!("undo --to {time} --kind user --yes");
-    let remedy = format!("undo --to {time} --kind group --name ops");
+    let remedy = format!("undo --to {time} --kind group --name ops --namespace root");
     let advice = format!("`conclave {remedy}`");
 
     admin.expect(&format!("{undo} --name bob"), 0, &["nothing to undo"]);

@@ -413,6 +413,67 @@ async fn the_printed_command_brings_a_mount_back_to_an_empty_path() {
 }
 
 #[tokio::test]
+async fn the_printed_commands_free_a_path_of_other_kinds_of_objects() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let cases: [(&str, &[&str], usize); 6] = [
+        (
+            "a/kv",
+            &[
+                "mount move a/kv away --yes",
+                "namespace create a",
+                "namespace create a/child",
+                "mount create kv --namespace a",
+            ],
+            3,
+        ),
+        (
+            "b/kv",
+            &[
+                "mount delete b/kv --yes",
+                "namespace create b",
+                "mount create kv --namespace b",
+            ],
+            2,
+        ),
+        ("c/kv", &["mount delete c/kv --yes", "mount create c"], 2),
+        (
+            "d",
+            &[
+                "mount move d aside --yes",
+                "mount create d/one",
+                "mount create d/two",
+            ],
+            3,
+        ),
+        ("eu/kv", &["namespace delete eu --yes", "mount create eu/kv"], 2),
+        ("us/us/kv", &["mount move us/kv away --namespace us --yes"], 1),
+    ];
+    for mount in ["a/kv", "b/kv", "c/kv", "d"] {
+        admin.succeed(&format!("mount create {mount}"));
+    }
+    for (namespace, mount) in [("eu", "kv"), ("us", "us/kv")] {
+        admin.succeed(&format!("namespace create {namespace}"));
+        admin.succeed(&format!("mount create {mount} --namespace {namespace}"));
+    }
+    for (mount, changes, command_count) in cases {
+        let name = format!("{mount}//db");
+        put(&admin, &name, "one");
+        put(&admin, "other", mount);
+        let undo = format!("undo --to {} --mount {mount} --yes", start_of_last_change(&admin));
+        put(&admin, &name, "two");
+        for change in changes {
+            admin.succeed(change);
+        }
+        // A context's namespace must not apply.
+        admin.expect(&undo, 1, &[" --namespace "]);
+        assert_eq!(follow_advice(&admin, &undo), command_count, "{mount}");
+        admin.succeed(&undo);
+        assert_eq!(admin.succeed(&format!("get {name}")), "one");
+    }
+}
+
+#[tokio::test]
 async fn a_mount_is_not_confused_with_one_whose_path_differs_in_case() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);

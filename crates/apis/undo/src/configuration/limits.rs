@@ -84,7 +84,8 @@ pub(super) fn prohibition(
     })
 }
 
-/// The earlier and the present path of a mount, if this timeline is about one of them and the undo selects both.
+/// The earlier path and the accessor of a mount, if this timeline is about that path or its present one, and the undo
+/// selects both.
 pub(super) fn mount_move<'a>(
     timelines: &'a Timelines,
     timeline: &'a Timeline<ConfigurationEvent>,
@@ -98,12 +99,12 @@ pub(super) fn mount_move<'a>(
         .flat_map(|other| [(timeline, other), (other, timeline)]);
     pairs.find_map(|(source, destination)| {
         let (old, new) = (&source.first().event, &destination.latest().event);
-        let is_move = old.difference.before.as_ref()?.get("accessor")?
-            == new.difference.after.as_ref()?.get("accessor")?
+        let accessor = old.difference.before.as_ref()?.get("accessor")?;
+        let is_move = accessor == new.difference.after.as_ref()?.get("accessor")?
             && old.namespace == new.namespace
             && source.latest().event.difference.after.is_none()
             && destination.first().event.difference.before.is_none();
-        is_move.then_some((old.name.as_str(), new.name.as_str()))
+        is_move.then_some((old.name.as_str(), accessor.as_str()?))
     })
 }
 

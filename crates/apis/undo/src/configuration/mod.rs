@@ -31,13 +31,15 @@ pub(super) use members::ENTITIES;
 pub(super) use order::order_writes;
 
 use super::{
-    obstacle,
+    advice::VisibleMounts,
+    obstacle, run_in_order,
     timeline::{Timeline, Timelines},
     warn_of_new,
 };
 use conclave_proto::{
     history::{ConfigurationEvent, MemberDifference, ObjectDifference},
     messages::ErrorCode,
+    store::Location,
     tasks::undo::{UndoReport, UndoStep},
 };
 use conclave_tasks::{Api, GROUPS_PATH, TaskError, api::strings, permissions::Permissions};
@@ -336,15 +338,19 @@ async fn examine(
     let (Some(namespace), Some(path)) = (&event.namespace, &event.path) else {
         return Ok(Finding::impossible(limits::MOUNT_IS_GONE));
     };
-    if let Some((from, to)) = limits::mount_move(timelines, timeline) {
+    if let Some((from, accessor)) = limits::mount_move(timelines, timeline) {
         // A move has an event for each path, and is listed once.
-        let option = crate::namespace_option(namespace);
-        return Ok(match current {
-            None => Finding::impossible(&format!(
-                "`conclave mount move {to} {from}{option}` moves it back"
-            )),
-            Some(_) => Finding::default(),
-        });
+        if current.is_some() {
+            return Ok(Finding::default());
+        }
+        let mounts = VisibleMounts::read(api, Some(namespace.as_str())).await?;
+        let commands = mounts.move_back(
+            &Location::new(Some(namespace.as_str()), Some(from)),
+            None,
+            accessor,
+        );
+        let reason = format!("it was moved. To move it back, {}", run_in_order(&commands));
+        return Ok(Finding::impossible(&reason));
     }
     if let Some(reason) = limits::prohibition(timeline, path, current.as_ref(), target.as_ref()) {
         return Ok(Finding::impossible(reason));
