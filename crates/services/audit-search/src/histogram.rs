@@ -25,6 +25,9 @@ use tokio::time::{Instant, timeout_at};
 
 const PAGE_TIME_LIMIT: Duration = Duration::from_secs(1);
 
+const LIVE_START_NOTICE: &str =
+    "without `since_ms`, the histogram starts with the live log; set it to count the archived entries too";
+
 /// Bucket widths in seconds that read well on a time axis. Larger ones are multiples of the last.
 const ROUND_SECONDS: [u64; 18] = [
     1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 10_800, 21_600, 43_200, 86_400,
@@ -96,6 +99,8 @@ impl HistogramPage {
                 since_ms.min(until_ms)..until_ms
             }
         };
+        let omits_pruned =
+            self.selector.since_ms.is_none() && log.view().meta().audit.pruned_through.is_some();
         (self.selector.since_ms, self.selector.until_ms) = (Some(period.start), Some(period.end));
         let date_ms = |state_ms: u64| log.view().calendar().ordered_date_ms(state_ms);
         let mut histogram = empty_histogram(&(date_ms(period.start)..date_ms(period.end)), self.buckets_max);
@@ -153,6 +158,9 @@ impl HistogramPage {
             .next
             .map(|key| format!("{}:{}:{}", period.start, period.end, format_entry_id(&key)));
         histogram.coverage = result.coverage;
+        if omits_pruned {
+            histogram.coverage.add_notice(LIVE_START_NOTICE.to_owned());
+        }
         Ok(histogram)
     }
 }

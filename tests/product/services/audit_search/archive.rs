@@ -1,9 +1,16 @@
 //! A search reaches into the archive, and says what is in neither the archive nor the live log.
 
 use super::reads;
-use conclave_proto::{audit_gap::GapKind, messages::AuditCheckpointRequest};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually};
-use serde_json::json;
+use conclave_proto::{
+    audit_gap::GapKind, audit_histogram::AuditHistogram, audit_search::AuditCoverage,
+    messages::AuditCheckpointRequest,
+};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually,
+    setec::{Setec, send},
+};
+use reqwest::Method;
+use serde_json::{Value, json};
 use std::fs;
 
 /// Enough reads to fill the smallest audit log.
@@ -29,6 +36,16 @@ async fn archive_all(cluster: &TestCluster) {
         },
     )
     .await;
+}
+
+/// The coverage of a histogram.
+async fn histogram_coverage(cluster: &TestCluster, selection: Value) -> AuditCoverage {
+    let request = Setec::administrator(cluster)
+        .bare_request(Method::POST, "/conclave/v1/audit/histogram")
+        .body(json!({ "selection": selection }).to_string());
+    let body = send(request).await.expect(200).json();
+    let histogram: AuditHistogram = serde_json::from_value(body).expect("a histogram");
+    histogram.coverage
 }
 
 #[tokio::test]
@@ -72,6 +89,21 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
         reads(&cluster, json!({"secret": "first"})).await.entries.len(),
         READS
     );
+
+    // A histogram starts with the live log unless it has a start, and reports that.
+    for (selection, has_notice) in [(json!({}), true), (json!({"since_ms": 0}), false)] {
+        let coverage = histogram_coverage(&cluster, selection).await;
+        let is_reported = coverage
+            .notices
+            .iter()
+            .any(|notice| notice.contains("starts with the live log"));
+        assert_eq!(is_reported, has_notice, "{coverage:?}");
+        assert_eq!(
+            coverage.since_ms > before.coverage.since_ms,
+            has_notice,
+            "{coverage:?}"
+        );
+    }
 
     // An altered bundle is not used.
     for file in fs::read_dir(archive).expect("the archive") {
