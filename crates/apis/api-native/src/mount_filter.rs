@@ -7,11 +7,12 @@ use super::{
 };
 use conclave_api::{query::Query, token_auth::MountPrefixes};
 use conclave_identity::PreconditionGranularity;
-use conclave_proto::messages::ErrorCode;
+use conclave_proto::{messages::ErrorCode, views::DEFAULT_ACCESSOR};
 use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace},
     operations::OperationError,
 };
+use conclave_types::{grants::Grants, name::StorePath};
 use hyper::Uri;
 use std::sync::Arc;
 
@@ -53,6 +54,17 @@ impl MountFilter {
             _ => Err(invalid(
                 "auth_only and without_type cannot be combined with another filter",
             )),
+        }
+    }
+
+    /// A filter that selects at least the mounts that these grants reach into.
+    pub(super) fn for_grants(grants: &Grants) -> Self {
+        let Some(stores) = grants.named_stores() else {
+            return Self::All;
+        };
+        Self::Named {
+            paths: Vec::new(),
+            accessors: stores.iter().map(|store| accessor_of(store).to_owned()).collect(),
         }
     }
 
@@ -131,5 +143,14 @@ impl MountFilter {
                 mounts.of_type(namespace, is_match, deadline).await
             }
         }
+    }
+}
+
+/// The accessor of the mount that has this store, if any does.
+pub(super) fn accessor_of(store: &StorePath) -> &str {
+    if *store == StorePath::setec() {
+        DEFAULT_ACCESSOR
+    } else {
+        store.store.as_str()
     }
 }

@@ -145,7 +145,11 @@ async fn check_against_mounts(
 ) -> Result<(), NativeError> {
     let policy_access = &call.app.policy_access;
     wait_for_current_mounts(call).await?;
-    let Some((top, mut mounts)) = mounts_below(call, Some(namespace), &MountFilter::All, None).await? else {
+    let filter = MountFilter::Named {
+        paths: policy_access.rule_paths(text),
+        accessors: Vec::new(),
+    };
+    let Some((top, mut mounts)) = mounts_below(call, Some(namespace), &filter, None).await? else {
         validation.warnings = Some(Vec::new());
         validation.unchecked = policy_access.rules_outside(text, Vec::new());
         return Ok(());
@@ -203,6 +207,9 @@ async fn visible_mounts(call: &Call, filter: &MountFilter) -> Result<Vec<Arc<Loc
         Some(token) if !sees_all_mounts(call) => Some(token.mount_prefixes().await?),
         _ => None,
     };
+    let is_narrowed = token.is_none() && matches!(filter, MountFilter::All) && !sees_all_mounts(call);
+    let narrowed_filter = is_narrowed.then(|| MountFilter::for_grants(&call.caller.current_grants()));
+    let filter = narrowed_filter.as_ref().unwrap_or(filter);
     let path = request.namespace.as_deref();
     let Some((_, mut mounts)) = mounts_below(call, path, filter, prefixes.as_deref()).await? else {
         return Ok(Vec::new());

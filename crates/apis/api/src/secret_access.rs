@@ -75,6 +75,11 @@ pub trait PolicyAccess: Send + Sync {
     /// Parses a policy without storing it.
     fn validate(&self, text: &str) -> PolicyValidation;
 
+    /// The paths of a policy's rules. [`Self::warnings`] and [`Self::rules_outside`] need only the mounts that contain one.
+    fn rule_paths(&self, _text: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The rules of a policy in `namespace` that have no effect on one of these mounts. `None` if that cannot be checked.
     fn warnings(
         &self,

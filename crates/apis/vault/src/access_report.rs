@@ -33,7 +33,7 @@ use conclave_service::{
 };
 use conclave_types::name::NamespacePath;
 use conclave_vault_permissions::identity::{entity::EntityKey, group::Groups};
-use conclave_vault_policy::{Acl, Operation, Parameters, Request};
+use conclave_vault_policy::{Acl, Operation, Parameters, Policy, Request};
 use past::PastHolders;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,6 +46,14 @@ const TOKENS_PER_PAGE: usize = 256;
 impl PolicyAccess for Backends {
     fn validate(&self, text: &str) -> PolicyValidation {
         crate::policies::validate(text)
+    }
+
+    fn rule_paths(&self, text: &str) -> Vec<String> {
+        let rules = Policy::parse(text)
+            .map(|policy| policy.outline())
+            .unwrap_or_default();
+        let paths = rules.iter().map(|rule| rule.path.trim_start_matches('/'));
+        paths.map(str::to_owned).collect()
     }
 
     fn warnings(

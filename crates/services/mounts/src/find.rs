@@ -236,6 +236,19 @@ impl Mounts {
         Ok(self.table(namespace, deadline).await?.overlapping(prefixes))
     }
 
+    /// The first `limit` mounts of [`Self::overlapping`] that `is_match` selects. It does not visit the later ones.
+    pub async fn first_overlapping(
+        &self,
+        namespace: &Namespace,
+        prefixes: Vec<String>,
+        is_match: impl Fn(&LocatedMount) -> bool,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        let table = self.table(namespace, deadline).await?;
+        Ok(table.first_overlapping(prefixes, is_match, limit))
+    }
+
     /// The mounts of a namespace that callers without a token may list, in path order, from this node's applied state.
     pub async fn public_mounts(
         &self,

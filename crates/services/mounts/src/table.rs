@@ -219,28 +219,46 @@ impl MountTable {
 
     /// The mounts whose path starts with `prefix`, in path order. It does not visit the others.
     pub(super) fn with_prefix(&self, prefix: &str) -> Vec<Arc<LocatedMount>> {
+        self.starting_with(prefix).cloned().collect()
+    }
+
+    fn starting_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<LocatedMount>> {
         let from = (Bound::Included(prefix), Bound::Unbounded);
         let entries = self.mounts.by_path.range::<str, _>(from);
-        let matches = entries.take_while(|(path, _)| path.starts_with(prefix));
-        matches.map(|(_, located_mount)| located_mount.clone()).collect()
+        let matches = entries.take_while(move |(path, _)| path.starts_with(prefix));
+        matches.map(|(_, located_mount)| located_mount)
     }
 
     /// The mounts that contain one of these paths or start with one, in path order. It does not visit the others.
-    pub(super) fn overlapping(&self, mut prefixes: Vec<String>) -> Vec<Arc<LocatedMount>> {
+    pub(super) fn overlapping(&self, prefixes: Vec<String>) -> Vec<Arc<LocatedMount>> {
+        self.first_overlapping(prefixes, |_| true, usize::MAX)
+    }
+
+    /// The first `limit` mounts of [`Self::overlapping`] that `is_match` selects.
+    pub(super) fn first_overlapping(
+        &self,
+        mut prefixes: Vec<String>,
+        is_match: impl Fn(&LocatedMount) -> bool,
+        limit: usize,
+    ) -> Vec<Arc<LocatedMount>> {
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier.as_str()));
-        let mut mounts = Vec::new();
+        let mut mounts: Vec<Arc<LocatedMount>> = Vec::new();
         for prefix in &prefixes {
-            let enclosing_mount = self.mount_of(prefix);
-            mounts.extend(
-                enclosing_mount
-                    .filter(|mount| mount.path.len() < prefix.len())
-                    .cloned(),
-            );
-            mounts.extend(self.with_prefix(prefix));
+            let enclosing_mount = self
+                .mount_of(prefix)
+                .filter(|mount| mount.path.len() < prefix.len());
+            for mount in enclosing_mount.into_iter().chain(self.starting_with(prefix)) {
+                if mounts.len() == limit {
+                    return mounts;
+                }
+                // Mounts do not nest, so they come in order.
+                let is_repeated = mounts.last().is_some_and(|last| Arc::ptr_eq(last, mount));
+                if !is_repeated && is_match(mount) {
+                    mounts.push(mount.clone());
+                }
+            }
         }
-        // Mounts do not nest, so they are in order.
-        mounts.dedup_by(|later, earlier| Arc::ptr_eq(later, earlier));
         mounts
     }
 
@@ -363,6 +381,21 @@ mod tests {
                 assert_eq!(actual, expected, "{first} {second}");
             }
         }
+    }
+
+    #[test]
+    fn a_limited_search_counts_distinct_matches_and_stops_at_the_limit() {
+        let table = table(&["a/", "b-v1/", "b/", "ba/", "bb/", "c/"]);
+        let calls = Cell::new(0);
+        let is_match = |mount: &LocatedMount| {
+            calls.set(calls.get() + 1);
+            mount.mount.engine == Engine::KvV2
+        };
+        let prefixes = ["b", "a/x", "a/y"].map(str::to_owned).to_vec();
+        let mounts = table.first_overlapping(prefixes, is_match, 2);
+        let paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
+        assert_eq!(paths, ["a/", "b/"]);
+        assert_eq!(calls.get(), 3);
     }
 
     #[test]

@@ -113,6 +113,53 @@ async fn among_many_mounts_the_overview_the_search_and_the_list_follow_the_polic
 }
 
 #[tokio::test]
+async fn among_many_mounts_with_secrets_the_overview_and_the_search_miss_none() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    enable_mounts(&root, 70).await;
+    root.post("sys/namespaces/team", json!({})).await.expect(200);
+    let secret = || json!({"data": {"a": "b"}});
+    root.post("team/sys/mounts/kv", json!({"type": "kv-v2"}))
+        .await
+        .expect(204);
+    for number in 0..70 {
+        let path = format!("kv-{number}/data/filler");
+        root.post(&path, secret()).await.expect(200);
+    }
+    for mount in ["empty-1", "empty-2"] {
+        let path = format!("sys/mounts/{mount}");
+        root.post(&path, json!({"type": "kv-v2"})).await.expect(204);
+    }
+    for mount in ["kv-69", "secret", "team/kv"] {
+        let path = format!("{mount}/metadata/wanted");
+        root.post(&path, rotate_every("1ms")).await.expect(204);
+        let path = format!("{mount}/data/wanted");
+        root.post(&path, secret()).await.expect(200);
+    }
+    // The first policy reaches fewer mounts than have secrets, and the second more.
+    for (name, pattern, expected) in [
+        ("some", "kv-*", vec!["kv-69/wanted"]),
+        (
+            "all",
+            "*",
+            vec!["kv-69/wanted", "secret/wanted", "team/kv/wanted"],
+        ),
+    ] {
+        let policy = format!("path {pattern:?} {{ capabilities = [\"read\", \"list\"] }}");
+        let page = log_in_with_policy(&cluster, name, &policy).await;
+        let search = page
+            .post("/conclave/v1/store/search", json!({"query": "wanted"}))
+            .await;
+        let (search, overview) = (search.expect(200).json(), overview(&page).await);
+        for secrets in [&search["matches"], &overview["overdue"]["secrets"]] {
+            let mut paths = texts(secrets, "path");
+            paths.sort_unstable();
+            assert_eq!(paths, expected, "{name}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_overview_has_only_the_secrets_whose_metadata_the_caller_may_list() {
     let cluster = one_node().await;
     let root = Vault::root(&cluster);

@@ -261,6 +261,42 @@ async fn a_policy_is_validated_by_line_without_an_audit_entry() {
 }
 
 #[tokio::test]
+async fn a_policy_is_checked_against_the_visible_mounts_that_its_rules_name() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/namespaces/team", json!({})).await.expect(200);
+    for path in ["sys/mounts/eu/kv", "sys/mounts/hidden", "team/sys/mounts/kv"] {
+        root.post(path, json!({"type": "kv-v2"})).await.expect(204);
+    }
+    let policy = |paths: &[&str]| {
+        let rule = |path: &&str| format!("path {path:?} {{ capabilities = [\"read\"] }}\n");
+        paths.iter().map(rule).collect::<Vec<_>>().concat()
+    };
+    root.write_policy("editor", &policy(&["eu/*", "team/kv/*"])).await;
+    let (token, _) = root.create_token(json!({"policies": ["editor"]})).await;
+    let page = Page::log_in(&cluster, token.token()).await;
+    let text = policy(&[
+        "*",
+        "/eu/kv/app",
+        "team/kv/app",
+        "hidden/app",
+        "kv/app",
+        "eu/kv/data/app",
+    ]);
+    for (namespace, warned, unchecked) in [("", vec![2, 3], vec![4, 5]), ("team", vec![5], vec![2, 3, 4, 6])]
+    {
+        let request = json!({"text": text, "namespace": namespace});
+        let response = page.post("/conclave/v1/policies/validate", request).await;
+        let validation = response.expect(200).json();
+        for (field, expected) in [("warnings", warned), ("unchecked", unchecked)] {
+            let remarks = validation[field].as_array().into_iter().flatten();
+            let lines: Vec<u64> = remarks.filter_map(|remark| remark["line"].as_u64()).collect();
+            assert_eq!(lines, expected, "{field} in {namespace:?}: {validation}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_detailed_token_list_needs_the_permission_to_look_tokens_up() {
     const LIST: &str = r#"path "auth/token/accessors/*" { capabilities = ["list", "sudo"] }"#;
     const PATH: &str = "auth/token/accessors?list=true&detailed=true";

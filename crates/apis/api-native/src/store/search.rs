@@ -5,8 +5,9 @@ use crate::{
     audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
-    mount_filter::MountFilter,
+    mount_filter::accessor_of,
 };
+use conclave_api::token_auth::MountPrefixes;
 use conclave_catalog::index::{FuzzyQuery, SearchedStore};
 use conclave_cluster::model::Version;
 use conclave_proto::secret_search::{SearchSecrets, SecretMatch, SecretMatches};
@@ -14,7 +15,10 @@ use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace},
     operations::{Caller, OperationError},
 };
-use conclave_types::grants::{Action as Right, Grants};
+use conclave_types::{
+    grants::{Action as Right, Grants},
+    name::StorePath,
+};
 use std::sync::Arc;
 
 /// With up to this many mounts, the empty ones cost little. An overview then does not wait for the name index.
@@ -66,10 +70,6 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
 /// The KV mounts that the caller may reach, and the caller as whom to list them. Empty mounts may be left out.
 pub(super) async fn searchable_mounts(call: &Call) -> Result<(Caller, Vec<Arc<LocatedMount>>), NativeError> {
     let (mut caller, mut mounts) = (call.caller.clone(), kv_mounts(call).await?);
-    if mounts.len() > UNFILTERED_MOUNTS_MAX {
-        let (operations, deadline) = (&call.app.operations, call.app.deadline());
-        mounts = operations.mounts_with_secrets(&caller, mounts, deadline).await?;
-    }
     // The grants decide about each name. Dropping unreachable mounts only saves time.
     match call.credential.token() {
         Some(token) => token.retain_usable(&mut mounts).await?,
@@ -80,7 +80,8 @@ pub(super) async fn searchable_mounts(call: &Call) -> Result<(Caller, Vec<Arc<Lo
     Ok((caller, mounts))
 }
 
-/// The KV mounts of all namespaces, as of a read barrier, without those that no rule of the caller's token reaches.
+/// The KV mounts of all namespaces, as of a read barrier. Empty mounts, and those that no rule of the caller's token reaches,
+/// may be left out.
 async fn kv_mounts(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
     let (app, deadline, root) = (&call.app, call.app.deadline(), Namespace::root());
     app.sealer.keyring_by(deadline).await?;
@@ -89,9 +90,77 @@ async fn kv_mounts(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError
         Some(token) => Some(token.mount_prefixes().await?),
         None => None,
     };
-    let mut mounts = MountFilter::All.select(call, &root, prefixes.as_deref()).await?;
-    mounts.retain(|mount| matches!(mount.mount.engine, Engine::KvV1 | Engine::KvV2));
+    let prefixes = prefixes.as_deref();
+    let mut namespaces = app.mounts.namespaces(&root, deadline).await?;
+    namespaces.insert(0, root);
+    let mounts = first_kv_mounts(call, &namespaces, prefixes, UNFILTERED_MOUNTS_MAX + 1).await?;
+    if mounts.len() <= UNFILTERED_MOUNTS_MAX {
+        return Ok(mounts);
+    }
+    let Some(stores) = app.operations.stores_with_secrets(&call.caller, deadline).await? else {
+        return first_kv_mounts(call, &namespaces, prefixes, usize::MAX).await;
+    };
+    // Start from the shorter list: the mounts that the rules reach, or the stores that have secrets.
+    let mut mounts = first_kv_mounts(call, &namespaces, prefixes, stores.len() + 1).await?;
+    if mounts.len() > stores.len() {
+        return kv_mounts_of(call, &namespaces, &stores).await;
+    }
+    mounts.retain(|mount| stores.binary_search(&Arc::new(mount.store())).is_ok());
     Ok(mounts)
+}
+
+/// The first `limit` KV mounts of these namespaces that a token's `prefixes` reach.
+async fn first_kv_mounts(
+    call: &Call,
+    namespaces: &[Namespace],
+    prefixes: Option<&MountPrefixes>,
+    limit: usize,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let (app, deadline) = (&call.app, call.app.deadline());
+    let mut mounts = Vec::new();
+    for namespace in namespaces {
+        let remaining = limit - mounts.len();
+        if remaining == 0 {
+            break;
+        }
+        let paths = match prefixes {
+            Some(prefixes) => prefixes(&namespace.path),
+            None => vec![String::new()],
+        };
+        let search = app
+            .mounts
+            .first_overlapping(namespace, paths, is_kv, remaining, deadline);
+        mounts.extend(search.await?);
+    }
+    Ok(mounts)
+}
+
+/// The KV mounts of these namespaces that have one of the sorted `stores`.
+async fn kv_mounts_of(
+    call: &Call,
+    namespaces: &[Namespace],
+    stores: &[Arc<StorePath>],
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let (app, deadline) = (&call.app, call.app.deadline());
+    let mut mounts = Vec::new();
+    for namespace in namespaces {
+        let by_accessor = app.mounts.by_accessor(namespace, deadline).await?;
+        let start = stores.partition_point(|store| store.namespace < namespace.home);
+        let end = stores.partition_point(|store| store.namespace <= namespace.home);
+        for store in &stores[start..end] {
+            let mount = by_accessor.get(accessor_of(store));
+            mounts.extend(
+                mount
+                    .filter(|mount| is_kv(mount) && mount.store() == **store)
+                    .cloned(),
+            );
+        }
+    }
+    Ok(mounts)
+}
+
+fn is_kv(mount: &LocatedMount) -> bool {
+    matches!(mount.mount.engine, Engine::KvV1 | Engine::KvV2)
 }
 
 /// A mount's path from the root namespace, with a trailing slash.

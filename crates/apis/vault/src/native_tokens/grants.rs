@@ -187,33 +187,36 @@ impl GrantRules {
 
     /// The listed names, and `info` on those whose metadata is readable. No grants at all if the token has no capability in any mount concerned.
     async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
-        let (mut mounts, mut namespaces) = (Vec::new(), Vec::new());
+        let is_usable = |mount: &LocatedMount| {
+            is_kv(mount.mount.engine) && acl.has_capability_below(&mount.namespace.path, &mount.path)
+        };
+        let mut mounts: Vec<Arc<LocatedMount>> = Vec::new();
+        let mut namespaces = Vec::new();
         if self.scope == TokenScope::Listing {
-            mounts.extend(locate(&self.app, &self.listed_store, deadline).await?);
+            let listed_mount = locate(&self.app, &self.listed_store, deadline).await?;
+            mounts.extend(listed_mount.filter(|mount| is_usable(mount)));
         } else {
             let mut all_namespaces = self.app.mounts.namespaces(&self.namespace, deadline).await?;
             all_namespaces.push(self.namespace.clone());
             for namespace in all_namespaces {
                 let prefixes = acl.mount_prefixes(&namespace.path);
-                let mut candidates = self
+                // Beyond the maximum, it only matters whether the namespace has a usable mount.
+                let limit = CHECKED_MOUNTS_MAX.saturating_sub(mounts.len()) + 1;
+                let mut usable_mounts = self
                     .app
                     .mounts
-                    .overlapping(&namespace, prefixes, deadline)
+                    .first_overlapping(&namespace, prefixes, is_usable, limit, deadline)
                     .await?;
-                candidates.retain(|mount| is_kv(mount.mount.engine));
-                if !candidates.is_empty() {
-                    mounts.append(&mut candidates);
+                if !usable_mounts.is_empty() {
+                    mounts.append(&mut usable_mounts);
                     namespaces.push(namespace);
                 }
             }
         }
-        let is_usable =
-            |mount: &Arc<LocatedMount>| acl.has_capability_below(&mount.namespace.path, &mount.path);
-        if !mounts.iter().any(is_usable) {
+        if mounts.is_empty() {
             return Ok(Grants::none());
         }
         let mounts = if mounts.len() <= CHECKED_MOUNTS_MAX {
-            mounts.retain(is_usable);
             ViewedMounts::Usable(mounts.into_iter().map(|mount| (mount.store(), mount)).collect())
         } else {
             let mut by_home = BTreeMap::new();

@@ -263,6 +263,20 @@ impl Grants {
         grants.any(|grant| self.applies(grant, &store.namespace, &store.store) && is_about_secrets(grant))
     }
 
+    /// The stores that the rules name, possibly with repetitions. [`Self::reach_into`] accepts only stores that have the name
+    /// of one of them. `None` if a rule applies to every store.
+    pub fn named_stores(&self) -> Option<Vec<&StorePath>> {
+        let mut stores = Vec::new();
+        for grant in self.rules.iter() {
+            match &grant.scope {
+                RuleScope::Store(store) => stores.push(store),
+                RuleScope::Mount(path) => stores.extend(self.mounts.get(path)),
+                RuleScope::Everywhere => return None,
+            }
+        }
+        Some(stores)
+    }
+
     /// Whether `audit` or `operate` is allowed. Always false for other actions.
     pub fn allows_cluster(&self, action: Action) -> bool {
         action.is_cluster_wide()
@@ -490,6 +504,24 @@ mod tests {
         assert!(grants.allows(Action::Get, &name("one")));
         assert!(!grants.allows(Action::Info, &name("one")));
         assert!(!grants.allows(Action::Get, &name("two")));
+    }
+
+    #[test]
+    fn the_named_stores_include_resolved_mounts_and_rules_without_patterns() {
+        let grants = grants(json!([
+            {"action": ["get"]},
+            {"action": ["get"], "secret": ["*"], "mount": "kv"},
+            {"action": ["get"], "secret": ["*"], "mount": "absent"},
+        ]))
+        .unwrap();
+        let store = StorePath {
+            namespace: NamespacePath::root(),
+            store: StoreName::new("kv_1").unwrap(),
+        };
+        let path = MountPath::new(NamespacePath::root(), "kv").unwrap();
+        let grants = grants.with_mounts(BTreeMap::from([(path, store.clone())]));
+        assert!(grants.named_stores() == Some(vec![&StorePath::setec(), &store]));
+        assert!(Grants::all().named_stores().is_none());
     }
 
     #[test]

@@ -277,23 +277,12 @@ impl NameIndex {
         })
     }
 
-    /// Updates the index and returns the items whose stores have a secret, even a soft-deleted one. A name that cannot be
-    /// decrypted could be in any store, so no item is left out then. The first call may read the whole state.
-    pub fn with_secrets<T: Clone>(
-        &self,
-        items: &[T],
-        store_of: impl Fn(&T) -> StorePath,
-    ) -> Result<QueryResult<Vec<T>>, IndexError> {
-        let (mut found, mut is_complete) = (Vec::new(), true);
-        for batch in items.chunks(Self::SCAN_BATCH) {
-            let state = self.current()?;
-            is_complete &= state.is_complete();
-            for item in batch {
-                if !is_complete || state.names.present(&store_of(item)).is_some() {
-                    found.push(item.clone());
-                }
-            }
-        }
+    /// Updates the index and returns the stores that have a secret, even a soft-deleted one, in order. `None` if a name cannot
+    /// be decrypted, because it could be in any store. The first call may read the whole state.
+    pub fn stores_with_secrets(&self) -> Result<QueryResult<Option<Vec<Arc<StorePath>>>>, IndexError> {
+        let state = self.current()?;
+        let is_complete = state.is_complete();
+        let found = is_complete.then(|| state.names.store_paths());
         Ok(QueryResult { found, is_complete })
     }
 

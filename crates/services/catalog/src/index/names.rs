@@ -107,6 +107,11 @@ impl Names {
         Some(index.view(&self.table))
     }
 
+    /// The stores that have a secret, in order.
+    pub(super) fn store_paths(&self) -> Vec<Arc<StorePath>> {
+        self.stores.keys().cloned().collect()
+    }
+
     /// Caches the versions that a query has read for a secret.
     pub(super) fn cache_versions(&self, hit: &FoundEntry) {
         self.table.cache_versions(hit);

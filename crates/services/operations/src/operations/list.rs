@@ -6,7 +6,6 @@ use super::{
     call::{AuditedRead, Call},
     fair_semaphore::FairPermit,
 };
-use crate::mounts::LocatedMount;
 use conclave_audit::Subject;
 use conclave_catalog::index::{
     DirectoryListing, FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage,
@@ -278,21 +277,19 @@ impl Operations {
         Ok(page)
     }
 
-    /// Leaves out the mounts that have no secret in this node's applied state. It checks no permission and audits nothing, so
-    /// the result must only narrow a search.
-    pub fn mounts_with_secrets<'a>(
+    /// The stores that have a secret in this node's applied state, in order. `None` if any store may have one. It checks no
+    /// permission and audits nothing, so the result must only narrow a search.
+    pub fn stores_with_secrets<'a>(
         &'a self,
         caller: &'a Caller,
-        mounts: Vec<Arc<LocatedMount>>,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<Vec<Arc<LocatedMount>>, OperationError>> {
-        let read =
-            move |index: &NameIndex, _: &Grants, _: u64| index.with_secrets(&mounts, |mount| mount.store());
+    ) -> BoxFuture<'a, Result<Option<Vec<Arc<StorePath>>>, OperationError>> {
+        let read = |index: &NameIndex, _: &Grants, _: u64| index.stores_with_secrets();
         let view = self.cluster.view();
         let position = (view.applied_index().unwrap_or(0), view.time_ms());
         async move {
-            let (mounts, _) = self.read_whole_index(caller, position, deadline, read).await?;
-            Ok(mounts)
+            let (stores, _) = self.read_whole_index(caller, position, deadline, read).await?;
+            Ok(stores)
         }
         .boxed()
     }
