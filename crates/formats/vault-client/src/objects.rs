@@ -25,6 +25,8 @@ pub struct Mount {
     pub path: String,
     #[serde(default)]
     pub accessor: String,
+    /// The default mount's accessor in the native API, if `accessor` is an imported one.
+    pub store: Option<String>,
     #[serde(default)]
     pub description: String,
     #[serde(default, deserialize_with = "or_empty")]

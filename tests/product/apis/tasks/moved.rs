@@ -191,6 +191,12 @@ fn assert_no_command(output: &str) {
     }
 }
 
+async fn swap(fixture: &Fixture, first: &str, second: &str) {
+    for (from, to) in [(first, "interim"), (second, first), ("interim", second)] {
+        remount(fixture, from, to).await;
+    }
+}
+
 #[tokio::test]
 async fn no_grant_is_advised_on_an_earlier_mount_of_the_same_path() {
     let fixture = Fixture::start().await;
@@ -198,24 +204,50 @@ async fn no_grant_is_advised_on_an_earlier_mount_of_the_same_path() {
     remount(&fixture, "hr", "hr-archive").await;
     create_kv(&fixture, "hr").await;
     fixture.run("team create a --mount hr --write x/").await;
-    fixture.root.delete("sys/mounts/hr").await.expect(204);
+    remount(&fixture, "hr", "hr2").await;
+    fixture.root.delete("sys/mounts/hr2").await.expect(204);
     let output = fixture.run("team show a").await;
-    assert_no_command(&output);
-    assert_contains(&output, "A mount at hr/ was deleted");
-    assert_contains(&output, "had the path hr/ is now at hr-archive/");
+    assert_contains(&output, "The mount of hr/x/ was deleted at hr2/");
+    assert!(!output.contains("hr-archive"), "{output}");
 }
 
 #[tokio::test]
-async fn no_command_is_advised_if_a_mount_moved_to_a_path_that_the_team_names() {
+async fn swapped_mounts_are_reported_until_the_printed_commands_follow_them() {
     let fixture = Fixture::start().await;
-    create_kv(&fixture, "c1").await;
-    create_kv(&fixture, "c2").await;
-    fixture.run("team create a --read c1//x/ --write c2//y/").await;
-    remount(&fixture, "c2", "c2-old").await;
-    remount(&fixture, "c1", "c2").await;
+    create_kv(&fixture, "s1").await;
+    create_kv(&fixture, "s2").await;
+    for (noun, login) in [("team", ""), ("app", " --approle")] {
+        fixture
+            .run(&format!("{noun} create a --read s1//x/ --write s2//y/{login}"))
+            .await;
+    }
+    swap(&fixture, "s1", "s2").await;
+    for noun in ["team", "app"] {
+        // Another change does not hide it, and its own grant is for the present mount.
+        let output = fixture.run(&format!("{noun} update a --read s1//z/")).await;
+        assert_contains(&output, "applies to a different mount");
+        assert_contains(&fixture.run(&format!("{noun} list")).await, "  incomplete");
+        paste_advice(&fixture, &format!("{noun} show a")).await;
+        let list = fixture.run(&format!("{noun} list")).await;
+        assert_contains(&list, "  write s1//y/, read s1//z/, read s2//x/  ");
+        assert_contains(&list, "  complete");
+    }
+}
+
+#[tokio::test]
+async fn an_update_without_options_accepts_a_replaced_mount() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "s1").await;
+    create_kv(&fixture, "s2").await;
+    let create = "team create a --read s1//x/ --read s2//x/";
+    fixture.run(create).await;
+    swap(&fixture, "s1", "s2").await;
+    fixture.run(create).await;
     let output = fixture.run("team show a").await;
     assert_no_command(&output);
-    assert_contains(&output, "already has access in c2/");
+    assert_contains(&output, "already names s2/x/");
+    assert_contains(&fixture.run("team update a").await, "this update accepts that");
+    assert_contains(&fixture.run("team list").await, "  complete");
 }
 
 #[tokio::test]

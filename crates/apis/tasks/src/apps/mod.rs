@@ -92,10 +92,10 @@ pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<App>, TaskE
 pub async fn show(api: Api, request: ShowAppRequest) -> Result<AppDetails, TaskError> {
     let setup = SetupName::new(SetupKind::App, &request.name)?;
     let addresses = input::addresses(&request.addresses, api.facts())?;
-    let (settings, mut status, rules) = status::show::<AppSettings>(&api, &setup).await?;
+    let (settings, mut status, policy) = status::show::<AppSettings>(&api, &setup).await?;
     let settings = validate_stored(settings)?;
     let kv_mounts =
-        status::check_mounts(&api, &mut status, &settings.access, &settings.grants, &rules).await?;
+        status::check_mounts(&api, &mut status, &settings.access, &settings.grants, &policy).await?;
     let app = App {
         name: request.name,
         settings,

@@ -43,6 +43,7 @@ pub(super) struct Changes {
     pub(super) superseded: BTreeMap<String, BTreeSet<String>>,
     /// The fingerprints once the task is complete.
     pub(super) secrets: BTreeMap<String, String>,
+    pub(super) accessors: BTreeMap<String, String>,
     /// What is written instead of `rules`, to keep an edit.
     pub(super) edited_rules: Option<String>,
     /// For each object whose edit is kept, the digest that it would have without the edit.
@@ -86,6 +87,7 @@ impl Changes {
             && record.phase == Phase::Complete
             && record.settings == self.settings
             && record.objects == self.digests()
+            && record.accessors == self.accessors
             && policy.rules == self.rules
     }
 
@@ -196,6 +198,7 @@ impl Changes {
             objects: self.digests(),
             superseded: BTreeMap::new(),
             secrets: self.secrets.clone(),
+            accessors: self.accessors.clone(),
         };
         // A task that seems interrupted may still be running, and write one more object after this one has.
         let unfinished = old.filter(|old| old.phase != Phase::Complete);

@@ -3,6 +3,7 @@
 
 use super::{
     SetupKind, SetupName,
+    access::Accessors,
     apply::{Change, Changes},
     issued::{self, LostAccess},
     moved,
@@ -24,6 +25,7 @@ pub(crate) struct Plan {
     pub(crate) setup: SetupName,
     pub(crate) permissions: Permissions,
     pub(crate) removal: Removal,
+    pub(super) accessors: Accessors,
     pub(super) policy: Option<StoredPolicy>,
     /// The recorded path of the auth method, if that has moved since.
     pub(crate) moved_from: Option<String>,
@@ -77,6 +79,7 @@ impl Plan {
         let mut plan = Self {
             moved_from: None,
             removal: Removal::default(),
+            accessors: Accessors::default(),
             policy: view.map(|view| StoredPolicy::from_view(&setup, &view)),
             setup,
             permissions,
@@ -193,6 +196,15 @@ impl Plan {
                 changes.edited_rules = Some(self.removal.subtract_rules(&policy.body, &wanted.rules));
             }
             (changes.settings, changes.rules) = (wanted.settings, wanted.rules);
+            let is_repetition = expectation == Expectation::Existing
+                && self
+                    .record()
+                    .is_some_and(|record| record.settings == changes.settings);
+            let accepts_mounts =
+                is_repetition && self.phase() == Some(Phase::Complete) && !self.removal.takes_away;
+            changes.accessors = self
+                .accessors
+                .to_record(accepts_mounts, &mut self.report.warnings);
             if !changes.is_empty(&self) {
                 self.permissions.require(&self.setup.policy_path(), &["update"]);
             }
@@ -200,10 +212,6 @@ impl Plan {
             preview::add(api, &mut self, &changes).boxed().await;
             let (setup, removal) = (&self.setup, &self.removal);
             let mut losses = removal.lost_access(api, setup, false).await?;
-            let is_repetition = expectation == Expectation::Existing
-                && self
-                    .record()
-                    .is_some_and(|record| record.settings == changes.settings);
             if (is_repetition || removal.has_earlier_end) && !self.is_dry_run() {
                 losses.push(LostAccess::review());
             }
@@ -228,7 +236,7 @@ impl Plan {
                 SetupStatus {
                     state,
                     revision,
-                    objects: Vec::new(),
+                    ..SetupStatus::default()
                 },
             ))
         }

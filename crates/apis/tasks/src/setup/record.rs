@@ -30,6 +30,9 @@ pub(crate) struct Record {
     /// The fingerprint of each object's write-only secret, if that is known to be stored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) secrets: BTreeMap<String, String>,
+    /// The accessor of the mount in which each grant was given, by the grant's key. Written from state machine version 15.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) accessors: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize, Serialize)]
@@ -186,6 +189,7 @@ mod tests {
             objects: BTreeMap::from([(path.to_owned(), "digest".to_owned())]),
             superseded: BTreeMap::new(),
             secrets: BTreeMap::new(),
+            accessors: BTreeMap::new(),
         };
         let mut rules = Rules::default();
         rules.allow("kv/*", &["read"]);

@@ -2,10 +2,9 @@
 
 use super::{
     POLICIES_PATH, SetupKind, SetupName,
-    access::{KvMounts, validate, validate_grants},
+    access::{KvMounts, SECRET_MOUNT, validate, validate_grants},
     objects::{self, ExistingObject},
     record::{Phase, StoredPolicy},
-    rules::Rules,
 };
 use crate::{
     Api, TaskError,
@@ -14,6 +13,7 @@ use crate::{
 use conclave_proto::{
     messages::ErrorCode,
     tasks::{Access, Grant, ListPage, ListRequest, ObjectState, ObjectStatus, SetupState, SetupStatus},
+    views::DEFAULT_ACCESSOR,
 };
 use serde::de::DeserializeOwned;
 
@@ -67,7 +67,7 @@ pub(crate) async fn list<S: DeserializeOwned, T>(
                         all_access.extend_from_slice(access);
                         all_grants.extend_from_slice(grants);
                     }
-                    rows.push((setup.name, settings, status, needs_mounts.then_some(policy.rules)));
+                    rows.push((setup.name, settings, status, needs_mounts.then_some(policy)));
                 }
                 None => page.unreadable.push(setup.policy()),
             },
@@ -81,10 +81,10 @@ pub(crate) async fn list<S: DeserializeOwned, T>(
     if !all_access.is_empty() || !all_grants.is_empty() {
         mounts = unless_denied(KvMounts::find(api, &mut permissions, &all_access, &all_grants).await)?;
     }
-    for (name, settings, mut status, rules) in rows {
-        if let (Some(mounts), Some(rules)) = (&mounts, &rules) {
+    for (name, settings, mut status, policy) in rows {
+        if let (Some(mounts), Some(policy)) = (&mounts, &policy) {
             let (access, grants) = access_of(&settings);
-            compare_mounts(&mut status, mounts, &permissions, access, grants, rules);
+            compare_mounts(&mut status, mounts, &permissions, access, grants, policy);
         } else if status.state == SetupState::Complete {
             add_object(
                 &mut status,
@@ -120,11 +120,11 @@ pub(crate) async fn settings<S: DeserializeOwned>(
     Ok((policy.settings().ok_or_else(corrupt)?, policy))
 }
 
-/// The settings of a setup, the state of each of its objects, and the rules of its policy.
+/// The settings of a setup, the state of each of its objects, and its policy.
 pub(crate) async fn show<S: DeserializeOwned>(
     api: &Api,
     setup: &SetupName,
-) -> Result<(S, SetupStatus, Rules), TaskError> {
+) -> Result<(S, SetupStatus, StoredPolicy), TaskError> {
     let (settings, policy) = settings(api, setup).await?;
     let mut status = policy_status(&policy);
     let state = if policy.is_edited {
@@ -134,7 +134,7 @@ pub(crate) async fn show<S: DeserializeOwned>(
     };
     add_object(&mut status, "policy", setup.policy_path(), state);
     add_owned_objects(api, &mut status, &policy).await?;
-    Ok((settings, status, policy.rules))
+    Ok((settings, status, policy))
 }
 
 /// The status in a list. Its state reflects the setup's objects.
@@ -177,17 +177,17 @@ async fn add_owned_objects(
     Ok(())
 }
 
-/// Adds the KV mounts that were moved or removed, and marks rules that were written for another KV version. Returns the mounts.
+/// Adds the mounts that were moved, removed or replaced, and marks rules that were written for another KV version. Returns the mounts.
 pub(crate) async fn check_mounts(
     api: &Api,
     status: &mut SetupStatus,
     access: &[Access],
     grants: &[Grant],
-    rules: &Rules,
+    policy: &StoredPolicy,
 ) -> Result<KvMounts, TaskError> {
     let mut permissions = Permissions::default();
     let mounts = KvMounts::find(api, &mut permissions, access, grants).await?;
-    compare_mounts(status, &mounts, &permissions, access, grants, rules);
+    compare_mounts(status, &mounts, &permissions, access, grants, policy);
     Ok(mounts)
 }
 
@@ -198,19 +198,42 @@ fn compare_mounts(
     permissions: &Permissions,
     access: &[Access],
     grants: &[Grant],
-    rules: &Rules,
+    policy: &StoredPolicy,
 ) {
-    let state = match permissions.has_denial() {
-        true => ObjectState::Unknown,
-        false => ObjectState::Missing,
-    };
-    let missing = mounts.missing(access, grants);
-    for mount in &missing {
-        add_object(status, "mount", format!("sys/mounts/{mount}"), state);
+    let mut has_all_mounts = true;
+    for target in mounts.targets(access, grants) {
+        let granted = policy
+            .record
+            .as_ref()
+            .and_then(|record| record.accessors.get(&target.key));
+        has_all_mounts &= target.accessor.is_some();
+        let state = match (&target.accessor, granted) {
+            (Some(current), Some(granted)) if current == granted => continue,
+            // The default mount is at this path from the start, so it needs no record.
+            (Some(current), None)
+                if current == DEFAULT_ACCESSOR && format!("{}/", target.path) == SECRET_MOUNT =>
+            {
+                continue;
+            }
+            (Some(_), None) => ObjectState::Unknown,
+            (None, _) if permissions.has_denial() => ObjectState::Unknown,
+            _ => ObjectState::Missing,
+        };
+        if state == ObjectState::Missing {
+            status.lost_mounts.insert(target.key, granted.cloned());
+        }
+        let path = format!("sys/mounts/{}", target.path);
+        if !status
+            .objects
+            .iter()
+            .any(|object| object.path == path && object.state == state)
+        {
+            add_object(status, "mount", path, state);
+        }
     }
-    if missing.is_empty()
+    if has_all_mounts
         && status.state == SetupState::Complete
-        && !mounts.is_written_for(rules, access, grants)
+        && !mounts.is_written_for(&policy.rules, access, grants)
     {
         status.state = SetupState::Incomplete;
         for policy in status.objects.iter_mut().filter(|object| object.kind == "policy") {
@@ -245,6 +268,6 @@ fn policy_status(policy: &StoredPolicy) -> SetupStatus {
     SetupStatus {
         state,
         revision: policy.revision.clone(),
-        objects: Vec::new(),
+        ..SetupStatus::default()
     }
 }

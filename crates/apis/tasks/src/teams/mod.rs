@@ -64,8 +64,8 @@ pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<Team>, Task
 
 pub async fn show(api: Api, request: ShowRequest) -> Result<Team, TaskError> {
     let setup = SetupName::new(SetupKind::Team, &request.name)?;
-    let (mut settings, mut status, rules) = status::show::<TeamSettings>(&api, &setup).await?;
-    status::check_mounts(&api, &mut status, &settings.access, &settings.grants, &rules).await?;
+    let (mut settings, mut status, policy) = status::show::<TeamSettings>(&api, &setup).await?;
+    status::check_mounts(&api, &mut status, &settings.access, &settings.grants, &policy).await?;
     let Roster {
         users,
         mut others,

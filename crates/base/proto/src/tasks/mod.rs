@@ -17,6 +17,7 @@ pub mod undo;
 use crate::{messages::ErrorDetail, printed_name};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 /// The request header with the namespace, as a path from the root namespace.
@@ -125,6 +126,11 @@ pub struct Access {
 }
 
 impl Access {
+    /// Identifies the entry among a setup's grants. It is stored, so it must not change. The key of a [`Grant::Use`] is its path.
+    pub fn key(&self) -> String {
+        format!("{} {}/{}", self.level.as_str(), self.mount, self.prefix)
+    }
+
     /// The directory as it is printed: `payments/` in the default mount, and `eu/apps//payments/` in any other. `default_mount`
     /// is the path of the former, which is in the root namespace.
     pub fn printed(&self, namespace: &str, default_mount: &str) -> String {
@@ -253,6 +259,9 @@ pub struct SetupStatus {
     /// Its objects. A list has only those that are [`ObjectState::Unknown`], which `state` does not cover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<ObjectStatus>,
+    /// The grants whose mount is no longer at their path, by [`Access::key`]. Each has that mount's accessor, if it was recorded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_mounts: BTreeMap<String, Option<String>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
@@ -284,7 +293,7 @@ pub enum ObjectState {
     Outdated,
     Edited,
     Missing,
-    /// The caller may not read it.
+    /// The caller may not read it, or it is a mount whose accessor was not recorded.
     Unknown,
 }
 

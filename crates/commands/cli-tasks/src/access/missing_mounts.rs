@@ -1,13 +1,16 @@
-//! The advice of `team show` and `app show`. After a mount was moved or deleted, repeating the settings finishes nothing.
+//! The advice of `team show` and `app show`. After a mount was moved or deleted, repeating the settings does not follow it.
 //!
-//! A setup names a mount only by its path, which several mounts may have had. If that leaves a doubt, the advice has no command.
+//! Several mounts may have had a path, so a grant's mount is found only by its recorded accessor. Otherwise the advice has no command.
 
 use super::{PrefixNames, as_directory, full_path};
 use crate::report::{command_line, objects_table, status_text};
 use conclave_cli_connection::{location::engine_mounts, vault::VaultSession};
 use conclave_cli_io::output::escape_invisible;
 use conclave_client::views::MountDescription;
-use conclave_proto::tasks::{Access, Grant, ObjectState, SetupState, SetupStatus};
+use conclave_proto::{
+    kinds::EngineKind,
+    tasks::{Access, Grant, ObjectState, SetupState, SetupStatus},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A team or an application.
@@ -20,7 +23,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) status: &'a SetupStatus,
 }
 
-/// A line of access whose mount does not exist.
+/// A line of access whose mount is no longer at its path.
 struct LostAccess {
     /// The value of `--revoke`.
     line: String,
@@ -28,6 +31,8 @@ struct LostAccess {
     path: String,
     /// `None` for a [`Grant::Use`].
     entry: Option<Access>,
+    /// The accessor of the mount in which it was granted, if that was recorded.
+    accessor: Option<String>,
 }
 
 impl Setup<'_> {
@@ -35,14 +40,29 @@ impl Setup<'_> {
     pub(crate) async fn status_text(&self, session: &VaultSession, names: &PrefixNames) -> String {
         let [update, delete] =
             ["update", "delete"].map(|verb| command_line(session, &[self.command, verb, self.name]));
-        let lost = self.lost_access(names);
-        if lost.is_empty() || self.status.state != SetupState::Incomplete {
+        let has_mount = |state: ObjectState| {
+            let mut objects = self.status.objects.iter();
+            objects.any(|object| object.kind == "mount" && object.state == state)
+        };
+        if self.status.state == SetupState::Complete && has_mount(ObjectState::Unknown) {
+            return format!(
+                "{}\n\nYou may not see a mount, or it was not recorded which mount the access was granted in. If the access \
+                 above is right, `{update}` records the present mounts once the cluster is upgraded.",
+                objects_table(self.status)
+            );
+        }
+        if self.status.state != SetupState::Incomplete || !has_mount(ObjectState::Missing) {
             return status_text(self.status, &update, &delete);
         }
+        let lost = self.lost_access(names);
         let advice = match engine_mounts(session.client(), session.namespace(), |_| true).await {
+            // An older node does not report which access is affected.
+            Ok(_) if lost.is_empty() => {
+                "A mount is missing, and it is unknown whether it was moved.".to_owned()
+            }
             Ok(mounts) => {
-                let deleted_paths = deleted_paths(session, names).await;
-                self.advice(session, names, &lost, &mounts, deleted_paths.as_deref())
+                let deleted_paths = deleted_paths(session).await;
+                self.advice(session, names, &lost, &mounts, deleted_paths.as_ref())
             }
             Err(error) => format!("A mount is missing, and it is unknown whether it was moved: {error}"),
         };
@@ -53,49 +73,44 @@ impl Setup<'_> {
         )
     }
 
+    /// The prefixes and the single secrets.
+    fn entries(&self) -> Vec<Access> {
+        let secrets = self.grants.iter().filter_map(Grant::as_entry);
+        self.access.iter().cloned().chain(secrets).collect()
+    }
+
     fn lost_access(&self, names: &PrefixNames) -> Vec<LostAccess> {
-        let is_missing = |path: &str| {
-            let path = format!("sys/mounts/{}", path.trim_end_matches('/'));
-            self.status
-                .objects
-                .iter()
-                .any(|object| object.state == ObjectState::Missing && object.path == path)
-        };
         let mut lost = Vec::new();
-        for entry in self
-            .access
-            .iter()
-            .cloned()
-            .chain(self.grants.iter().filter_map(Grant::as_entry))
-        {
-            if is_missing(&entry.mount) {
+        for entry in self.entries() {
+            if let Some(accessor) = self.status.lost_mounts.get(&entry.key()) {
                 lost.push(LostAccess {
                     line: names.describe_as_stored(&entry),
                     path: full_path(&entry),
                     entry: Some(entry),
+                    accessor: accessor.clone(),
                 });
             }
         }
         for grant in self.grants {
             if let Grant::Use { path } = grant
-                && is_missing(path)
+                && let Some(accessor) = self.status.lost_mounts.get(path)
             {
                 lost.push(LostAccess {
                     line: names.describe_grant(grant),
                     path: path.clone(),
                     entry: None,
+                    accessor: accessor.clone(),
                 });
             }
         }
         lost
     }
 
-    /// Whether any of its access is in the mount at this path.
-    fn has_access_in(&self, mount: &str) -> bool {
-        self.access.iter().any(|entry| entry.mount == mount)
-            || self.grants.iter().any(|grant| match grant {
-                Grant::Use { path } => path.starts_with(mount),
-                _ => grant.as_entry().is_some_and(|entry| entry.mount == mount),
+    /// Whether any of its access has exactly this path.
+    fn names_path(&self, path: &str) -> bool {
+        self.entries().iter().any(|entry| full_path(entry) == path)
+            || self.grants.contains(&Grant::Use {
+                path: path.to_owned(),
             })
     }
 
@@ -105,40 +120,53 @@ impl Setup<'_> {
         names: &PrefixNames,
         lost: &[LostAccess],
         mounts: &[MountDescription],
-        deleted_paths: Option<&[String]>,
+        deleted_paths: Option<&BTreeMap<String, String>>,
     ) -> String {
+        let top = as_directory(&names.namespace);
+        let mut mounts_by_path = BTreeMap::new();
+        for mount in mounts {
+            if let Some(child) = as_directory(&mount.namespace).strip_prefix(&top) {
+                mounts_by_path.insert(format!("{child}{}", mount.path), mount);
+            }
+        }
         // `--mount` names one mount and excludes `--use`, so each KV mount needs a command of its own.
         let mut additions = BTreeMap::<Option<String>, Vec<String>>::new();
         let (mut revocations, mut facts, mut doubts) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for access in lost {
             revocations.extend(["--revoke".to_owned(), access.line.clone()]);
-            let moves = access.find_moves(names, mounts);
-            for (from, to, _) in &moves {
-                facts.insert(format!("A mount that had the path {from} is now at {to}."));
-            }
-            let deleted_path = deleted_paths
-                .into_iter()
-                .flatten()
-                .find(|path| access.is_in(path));
-            if let Some(path) = deleted_path {
+            if let Some(path) = mounts_by_path.keys().find(|path| access.is_in(path)) {
                 facts.insert(format!(
-                    "A mount at {path} was deleted; see `conclave mount deleted`."
+                    "The access in {path} now applies to a different mount; an `update` without options accepts that."
                 ));
             }
-            let (from, to, is_kv) = match (moves.as_slice(), deleted_path) {
-                ([], Some(_)) => continue,
-                ([only_move], None) if deleted_paths.is_some() => only_move.clone(),
-                _ => {
-                    doubts.insert(format!(
+            let accessor = access.accessor.as_ref();
+            let destination = mounts_by_path
+                .iter()
+                .find(|(_, mount)| Some(&mount.accessor) == accessor)
+                .and_then(|(to, mount)| {
+                    Some((to.clone(), access.path_in(mount)?, mount.kv_version.is_some()))
+                });
+            let Some((to, rest, is_kv)) = destination else {
+                match deleted_paths
+                    .zip(accessor)
+                    .and_then(|(paths, accessor)| paths.get(accessor))
+                {
+                    Some(path) => facts.insert(format!(
+                        "The mount of {} was deleted at {path}; see `conclave mount deleted`.",
+                        access.path
+                    )),
+                    None => doubts.insert(format!(
                         "It is unknown what happened to the mount of {}.",
                         access.path
-                    ));
-                    continue;
-                }
+                    )),
+                };
+                continue;
             };
-            if self.has_access_in(&to) {
+            facts.insert(format!("The mount of {} is now at {to}.", access.path));
+            // One command cannot both revoke and grant it, and a second grant would replace its level.
+            if self.names_path(&format!("{to}{rest}")) {
                 doubts.insert(format!(
-                    "The {} already has access in {to}, which may have been meant for another mount.",
+                    "The {} already names {to}{rest}, so correct its access by hand.",
                     self.command
                 ));
             }
@@ -155,10 +183,11 @@ impl Setup<'_> {
                         entry.prefix.clone(),
                     )
                 }
-                None => {
-                    let rest = access.path[from.len()..].trim_end_matches('/');
-                    (None, "--use".to_owned(), format!("{to}{rest}"))
-                }
+                None => (
+                    None,
+                    "--use".to_owned(),
+                    format!("{to}{}", rest.trim_end_matches('/')),
+                ),
             };
             additions
                 .entry(mount)
@@ -173,10 +202,10 @@ impl Setup<'_> {
             words.extend(options.iter().map(String::as_str));
             command_line(session, &words)
         };
-        if deleted_paths.is_none() {
+        let has_doubts = !doubts.is_empty();
+        if has_doubts && deleted_paths.is_none() {
             facts.insert("The list of deleted mounts, which needs `operate`, could not be read.".to_owned());
         }
-        let has_doubts = !doubts.is_empty();
         let facts = Vec::from_iter(facts.into_iter().chain(doubts)).join(" ");
         if has_doubts {
             return facts;
@@ -201,11 +230,7 @@ impl Setup<'_> {
             words.extend(options);
             commands.push(command("update", &words));
         }
-        format!(
-            "{facts} If that is what the {}'s access was meant for, update it:\n\n{}",
-            self.command,
-            commands.join(" &&\n")
-        )
+        format!("{facts} To follow the move:\n\n{}", commands.join(" &&\n"))
     }
 }
 
@@ -217,26 +242,24 @@ impl LostAccess {
         }
     }
 
-    /// For each mount that had its path: the former and the present path, and whether that is a KV mount.
-    fn find_moves(&self, names: &PrefixNames, mounts: &[MountDescription]) -> Vec<(String, String, bool)> {
-        let top = as_directory(&names.namespace);
-        let moves = mounts.iter().filter_map(|mount| {
-            let child = as_directory(&mount.namespace).strip_prefix(&top)?.to_owned();
-            let mut paths = mount.former_paths.iter().map(|path| format!("{child}{path}"));
-            let from = paths.find(|path| self.is_in(path))?;
-            Some((from, format!("{child}{}", mount.path), mount.kv_version.is_some()))
-        });
-        moves.collect()
+    /// Its path below the mount in which it was granted.
+    fn path_in(&self, mount: &MountDescription) -> Option<String> {
+        if let Some(entry) = &self.entry {
+            return Some(entry.prefix.trim_start_matches('/').to_owned());
+        }
+        let (directory, name) = self.path.rsplit_once('/')?;
+        let routes = EngineKind::parse(&mount.kind)?.traits().use_routes.iter();
+        let route = routes
+            .map(|known| known.route)
+            .filter(|route| directory.ends_with(&format!("/{route}")))
+            .max_by_key(|route| route.len())?;
+        Some(format!("{route}/{name}"))
     }
 }
 
-/// The paths of the deleted mounts that can be restored, from the session's namespace. `None` if they could not be listed.
-async fn deleted_paths(session: &VaultSession, names: &PrefixNames) -> Option<Vec<String>> {
+/// The paths of the deleted mounts that can be restored, by accessor. `None` if they could not be listed.
+async fn deleted_paths(session: &VaultSession) -> Option<BTreeMap<String, String>> {
     let list = Box::pin(session.client().removed_mounts()).await.ok()?;
-    let top = as_directory(&names.namespace);
-    let paths = list
-        .mounts
-        .iter()
-        .filter_map(|mount| mount.path.strip_prefix(&top));
-    Some(paths.map(str::to_owned).collect())
+    let paths = list.mounts.into_iter().map(|mount| (mount.accessor, mount.path));
+    Some(paths.collect())
 }

@@ -4,13 +4,16 @@
 //! | module | purpose |
 //! |---|---|
 //! | `request` | validates what is requested, and compares it with what exists |
+//! | `accessors` | which mount each grant was given in |
 //! | `kv_rules` | the rules for a directory or a secret |
 //! | `repair` | adds the rules that 0.4 left out |
 
+mod accessors;
 mod kv_rules;
 pub(crate) mod repair;
 mod request;
 
+pub(crate) use accessors::Accessors;
 pub(crate) use request::{misses_namesake, resolve, validate, validate_grants};
 
 use super::{SetupName, input, rules::Rules};
@@ -25,7 +28,7 @@ use conclave_vault_client::objects::MountTable;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-const SECRET_MOUNT: &str = "secret/";
+pub(super) const SECRET_MOUNT: &str = "secret/";
 
 /// The secrets engines that the caller can see in a namespace and below it: at least the default mount, and those that the
 /// arguments of [`Self::find`] name. Paths are relative to that namespace.
@@ -40,6 +43,7 @@ struct Engine {
     /// The start of its path that names a child namespace, or nothing.
     child: String,
     kind: String,
+    accessor: String,
     kv_version: Option<u8>,
 }
 
@@ -91,7 +95,7 @@ impl KvMounts {
                 if mount.is_default && child.is_empty() {
                     mounts.default_path.clone_from(&mount.path);
                 }
-                mounts.add(child, &mount.path, &mount.kind, mount.kv_version);
+                mounts.add(child, &mount.path, &mount.kind, &mount.accessor, mount.kv_version);
             }
         }
         let mut paths: BTreeSet<String> = used_paths(grants).map(str::to_owned).collect();
@@ -118,7 +122,8 @@ impl KvMounts {
                     for (path, mount) in table.unwrap_or_default() {
                         let is_kv = EngineKind::parse(&mount.kind) == Some(EngineKind::Kv);
                         let version = if mount.is_versioned() { 2 } else { 1 };
-                        mounts.add(&child, &path, &mount.kind, is_kv.then_some(version));
+                        let accessor = mount.store.as_ref().unwrap_or(&mount.accessor);
+                        mounts.add(&child, &path, &mount.kind, accessor, is_kv.then_some(version));
                     }
                 }
                 if !has_table[&child] {
@@ -130,12 +135,13 @@ impl KvMounts {
         Ok(mounts)
     }
 
-    fn add(&mut self, child: &str, path: &str, kind: &str, kv_version: Option<u8>) {
+    fn add(&mut self, child: &str, path: &str, kind: &str, accessor: &str, kv_version: Option<u8>) {
         // An auth method has the type `aws` too.
         if !path.starts_with("auth/") {
             let engine = Engine {
                 child: child.to_owned(),
                 kind: kind.to_owned(),
+                accessor: accessor.to_owned(),
                 kv_version,
             };
             self.engines.insert(format!("{child}{path}"), engine);
@@ -194,11 +200,9 @@ impl KvMounts {
 
     /// The mounts that are named but do not exist, without a final slash. Only the whole path of an operation is known.
     pub(crate) fn missing(&self, access: &[Access], grants: &[Grant]) -> BTreeSet<String> {
-        let mut entries = entries(access, grants);
-        entries.retain(|entry| self.directories(entry).is_none() && self.credentials(entry).is_none());
-        let mounts = entries.iter().map(|entry| entry.mount.trim_end_matches('/'));
-        let paths = used_paths(grants).filter(|path| self.operation(path).is_none());
-        mounts.chain(paths).map(str::to_owned).collect()
+        let mut targets = self.targets(access, grants);
+        targets.retain(|target| target.accessor.is_none());
+        targets.into_iter().map(|target| target.path).collect()
     }
 
     /// `None` unless the entry reads the credentials of one role.

@@ -1,6 +1,6 @@
 //! Validates the requested prefixes and grants, and compares them with the mounts, roles and policies that exist.
 
-use super::{KvMounts, entries};
+use super::{Accessors, KvMounts, entries};
 use crate::{
     Api, TaskError,
     setup::{POLICIES_PATH, input, plan::Plan},
@@ -143,7 +143,12 @@ pub(crate) async fn resolve(
         api.facts()
             .require_version_15("a grant other than a prefix in this namespace")?;
     }
-    Ok((access, kept_grants.into_iter().collect(), mounts))
+    let grants = Vec::from_iter(kept_grants);
+    if api.facts().has_version_15() {
+        let old_targets = mounts.targets(old_access, old_grants);
+        plan.accessors = Accessors::new(mounts.targets(&access, &grants), old_targets, plan.record());
+    }
+    Ok((access, grants, mounts))
 }
 
 /// The use of a database, AWS or PKI role in the form that 0.4 stores, so that it has only one.

@@ -1,0 +1,83 @@
+//! Which mount each grant was given in. A policy names paths, so it also applies to any later mount at such a path.
+
+use super::{KvMounts, entries, used_paths};
+use crate::setup::record::Record;
+use conclave_proto::tasks::{Access, Grant};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The mount that a grant reaches now.
+pub(crate) struct Target {
+    pub(crate) key: String,
+    /// The mount's path, without a final slash. For an operation that no mount serves, the whole path.
+    pub(crate) path: String,
+    /// `None` if no mount serves the grant.
+    pub(crate) accessor: Option<String>,
+}
+
+/// The accessors of a task's grants, by key.
+#[derive(Default)]
+pub(crate) struct Accessors {
+    /// As recorded for the old grants, and as they are now for the new ones.
+    granted: BTreeMap<String, String>,
+    current: BTreeMap<String, String>,
+}
+
+impl KvMounts {
+    pub(crate) fn targets(&self, access: &[Access], grants: &[Grant]) -> Vec<Target> {
+        let target = |key: String, path: &str, is_served: bool| Target {
+            key,
+            path: path.trim_end_matches('/').to_owned(),
+            accessor: is_served.then(|| self.engines[path].accessor.clone()),
+        };
+        let mut targets = Vec::new();
+        for entry in entries(access, grants) {
+            let is_served = self.directories(&entry).is_some() || self.credentials(&entry).is_some();
+            targets.push(target(entry.key(), &entry.mount, is_served));
+        }
+        for path in used_paths(grants) {
+            targets.push(match self.operation(path).and(self.split(path)) {
+                Some((mount, _)) => target(path.to_owned(), mount, true),
+                None => target(path.to_owned(), path, false),
+            });
+        }
+        targets
+    }
+}
+
+impl Accessors {
+    pub(super) fn new(targets: Vec<Target>, old_targets: Vec<Target>, record: Option<&Record>) -> Self {
+        let old_keys = BTreeSet::from_iter(old_targets.into_iter().map(|target| target.key));
+        let mut accessors = Self::default();
+        for Target { key, accessor, .. } in targets {
+            let granted = match old_keys.contains(&key) {
+                true => record.and_then(|record| record.accessors.get(&key)).cloned(),
+                false => accessor.clone(),
+            };
+            accessors
+                .granted
+                .extend(granted.map(|granted| (key.clone(), granted)));
+            accessors.current.extend(accessor.map(|current| (key, current)));
+        }
+        accessors
+    }
+
+    /// The accessors to record. Unless the task accepts the present mounts, it must not hide that one was replaced.
+    pub(crate) fn to_record(&self, accepts: bool, warnings: &mut Vec<String>) -> BTreeMap<String, String> {
+        let mut accessors = self.granted.clone();
+        let advice = match accepts {
+            true => "this update accepts that",
+            false => "`show` says how to continue",
+        };
+        for (key, current) in &self.current {
+            if accessors.get(key).is_some_and(|granted| granted != current) {
+                warnings.push(format!(
+                    "`{key}` applies to a different mount than it was granted in; {advice}"
+                ));
+            }
+        }
+        if accepts {
+            accessors.extend(self.current.clone());
+        }
+        accessors
+    }
+}
