@@ -211,3 +211,20 @@ async fn a_renewal_asks_github_again_at_any_node() {
     let search = MarkerSearch::for_markers(&[TOKEN]).search_directory(&fixture.cluster.node(0).data_dir);
     assert!(search.files > 0 && search.marks.is_empty(), "{:?}", search.marks);
 }
+
+#[tokio::test]
+async fn an_offboarded_account_stays_out_of_a_new_method_under_any_name() {
+    let fixture = Fixture::start(1).await;
+    let (auth, _) = fixture.session(TOKEN).await;
+    let id = auth["entity_id"].as_str().unwrap();
+    fixture.cluster.succeed(&["user", "offboard", id, "--yes"]);
+    fixture.root.delete("sys/auth/github").await.expect(204);
+    fixture.enable("github").await;
+    assert_error(fixture.log_in(TOKEN).await, 403, "an offboarded person");
+    fixture.github.set_user(TOKEN, User::new(1, "renamed", ACME, &[]));
+    assert_error(fixture.log_in(TOKEN).await, 403, "an offboarded person");
+    fixture
+        .github
+        .set_user("member", User::new(2, "hubot", ACME, &[]));
+    fixture.session("member").await;
+}

@@ -251,6 +251,20 @@ impl AuthKind {
         }
     }
 
+    /// The kind of the auth method with this accessor, which names it even after the method is deleted.
+    pub fn of_accessor(accessor: &str) -> Option<Self> {
+        Self::parse(accessor.strip_prefix("auth_")?.split_once('_')?.0)
+    }
+
+    /// The kind of provider at which people's accounts outlive the auth method, if any. OIDC and JWT methods share one.
+    pub const fn account_provider(self) -> Option<Self> {
+        match self {
+            Self::Oidc | Self::Jwt => Some(Self::Oidc),
+            Self::Ldap | Self::Github => Some(self),
+            Self::Userpass | Self::Approle | Self::Kubernetes | Self::Aws | Self::Cert | Self::Token => None,
+        }
+    }
+
     /// The directory of its roles or users. `None` if it has mappings instead.
     pub const fn role_directory(self) -> Option<&'static str> {
         match self.traits().grants {

@@ -189,23 +189,10 @@ async fn offboarded_people_stay_locked_out_of_a_new_setup() {
     issuer.log_in(&fixture, "bob", &[]).await;
 
     // Yva has not logged in since the new setup.
-    let preview = fixture.json("user offboard yva@example.org --dry-run").await;
-    assert_contains(&preview["remaining"].to_string(), "auth/oidc/id-yva");
-    let link = "user link yva@example.org auth/oidc";
-    fixture
-        .fail(&format!("{link}/id-other --yes"), 3, "there is no login")
-        .await;
     let offboarding = fixture.run("user offboard yva@example.org --yes").await;
     assert_contains(&offboarding, "Disable their account at the provider");
-    // An unused login may be an administrator's, and this fixture's token does not count as another one.
-    let line = format!("{link}/id-yva --yes");
-    fixture.cluster.succeed(&Vec::from_iter(line.split(' ')));
     let claims = json!({"sub": "id-yva", "email": "yva@example.org"});
     assert_ne!(issuer.try_login(&fixture, "auth/oidc", claims).await.status, 200);
-    assert_contains(
-        &fixture.run("auth delete oidc --yes").await,
-        "offboarded people in again",
-    );
 }
 
 /// Configures a JWT auth method for this subject, and logs in.
@@ -219,92 +206,100 @@ async fn jwt_login(fixture: &Fixture, issuer: &Issuer, mount: &str, subject: &st
     fixture.log_in(mount, body).await
 }
 
+/// Enables a JWT auth method through Vault's API.
+async fn enable_jwt(fixture: &Fixture, mount: &str) {
+    let path = format!("sys/auth/{mount}");
+    fixture.root.post(&path, json!({"type": "jwt"})).await.expect(204);
+}
+
 #[tokio::test]
 async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
     let fixture = Fixture::start().await;
     let (issuer, root) = (Issuer::set_up(&fixture).await, &fixture.root);
     issuer.log_in(&fixture, "ada", &[]).await;
     fixture.run("user offboard ada@example.org --yes").await;
-    fixture.run("sso delete --yes").await;
-    let log_in =
-        async |mount: &str, subject: &str| jwt_login(&fixture, &issuer, mount, subject).await.is_some();
-    assert_contains(
-        &fixture.run("auth create jwt").await,
-        "are blocked: ada@example.org",
-    );
-    assert!(!log_in("jwt", "id-ada").await);
-    assert!(log_in("jwt", "id-bob").await);
-
-    // Vault's route blocks nobody, and the task then takes no login from its entity.
-    root.post("sys/auth/plain", json!({"type": "jwt"}))
+    let yva = entity_id(&issuer.log_in(&fixture, "yva", &[]).await).await;
+    let zoe = entity_id(&issuer.log_in(&fixture, "zoe", &[]).await).await;
+    let kim = entity_id(&issuer.log_in(&fixture, "kim", &[]).await).await;
+    for id in [&yva, &zoe, &kim] {
+        root.post(&format!("identity/entity/id/{id}"), json!({"disabled": true}))
+            .await
+            .expect(204);
+    }
+    root.post(&format!("identity/entity/id/{zoe}"), json!({"offboarded": true}))
         .await
         .expect(204);
-    assert!(log_in("plain", "id-ada").await);
-    let report = fixture
-        .task(root, "sso/block-offboarded", &json!({"auth_path": "plain"}))
-        .await;
-    assert_contains(&report.expect(200).json().to_string(), "is in use at auth/plain/");
-    assert!(log_in("plain", "id-ada").await);
+    fixture.run(&format!("user offboard {kim} --yes")).await;
+    enable_jwt(&fixture, "earlier").await;
+    fixture.run("sso delete --yes").await;
+    enable_jwt(&fixture, "later").await;
+    let log_in =
+        async |mount: &str, subject: &str| jwt_login(&fixture, &issuer, mount, subject).await.is_some();
+    for mount in ["earlier", "later"] {
+        for subject in ["id-ada", "id-zoe", "id-kim"] {
+            assert!(!log_in(mount, subject).await, "{subject} at {mount}");
+        }
+        assert!(log_in(mount, "id-bob").await);
+    }
+
+    // As in Vault, an entity that is only disabled blocks nothing. It may be from 0.4, so Conclave's own command marks it.
+    assert!(log_in("later", "id-yva").await);
+    assert_contains(&fixture.run("auth create jwt").await, "are blocked: ");
+    assert!(!log_in("jwt", "id-yva").await);
+    assert!(log_in("later", "id-yva").await);
 }
 
 #[tokio::test]
-async fn none_of_several_former_login_names_is_guessed() {
+async fn each_former_login_name_is_blocked_until_all_who_had_it_are_enabled() {
     let fixture = Fixture::start().await;
-    let issuer = Issuer::set_up(&fixture).await;
+    let (issuer, root) = (Issuer::set_up(&fixture).await, &fixture.root);
     let id = entity_id(&issuer.log_in(&fixture, "ada", &[]).await).await;
-    fixture.run("auth create jwt").await;
-    let other = jwt_login(&fixture, &issuer, "jwt", "ada-2").await;
-    let other_id = entity_id(&other.expect("a login")).await;
-    fixture.run(&format!("user link {id} {other_id} --yes")).await;
-    fixture.run(&format!("user offboard {id} --yes")).await;
-    fixture.run("sso delete --yes").await;
-    fixture.run("auth delete jwt --yes").await;
-
-    let output = fixture.run("auth create jwt").await;
-    assert!(!output.contains("are blocked"), "{output}");
-    assert_contains(&output, "is not blocked at auth/jwt/");
-    for name in ["id-ada", "ada-2"] {
-        assert_contains(&output, &format!("`conclave user link {id} auth/jwt/{name}`"));
+    let entity_at = async |mount: &str, subject: &str| {
+        let caller = jwt_login(&fixture, &issuer, mount, subject).await;
+        entity_id(&caller.expect("a login")).await
+    };
+    enable_jwt(&fixture, "old").await;
+    let (linked_id, namesake_id) = (entity_at("old", "ada-2").await, entity_at("old", "id-ada").await);
+    fixture.run(&format!("user link {id} {linked_id} --yes")).await;
+    for person in [&id, &namesake_id] {
+        fixture.run(&format!("user offboard {person} --yes")).await;
     }
+    fixture.run("sso delete --yes").await;
+    fixture.run("auth delete old --yes").await;
+    fixture.run("auth create jwt").await;
+    for subject in ["id-ada", "ada-2"] {
+        assert!(jwt_login(&fixture, &issuer, "jwt", subject).await.is_none());
+    }
+
+    // The name may be a stranger's, so it does not get the enabled person's access.
+    root.post(&format!("identity/entity/id/{id}"), json!({"disabled": false}))
+        .await
+        .expect(204);
+    assert_ne!(entity_at("jwt", "ada-2").await, id);
+    assert!(jwt_login(&fixture, &issuer, "jwt", "id-ada").await.is_none());
+    fixture.run(&format!("user enable {namesake_id}")).await;
     fixture
         .run(&format!("user link {id} auth/jwt/id-ada --yes"))
         .await;
-    assert!(jwt_login(&fixture, &issuer, "jwt", "id-ada").await.is_none());
-
-    // The link is only a block, so the name does not get the person's access.
-    fixture.run(&format!("user enable {id}")).await;
-    let caller = jwt_login(&fixture, &issuer, "jwt", "id-ada").await;
-    assert_ne!(entity_id(&caller.expect("a login")).await, id);
+    assert_eq!(entity_at("jwt", "id-ada").await, id);
 }
 
 #[tokio::test]
-async fn a_stranger_with_a_blocked_name_becomes_a_new_person() {
+async fn an_alias_admits_a_stranger_with_a_blocked_name() {
     let fixture = Fixture::start().await;
-    let issuer = Issuer::set_up(&fixture).await;
+    let (issuer, root) = (Issuer::set_up(&fixture).await, &fixture.root);
     let id = entity_id(&issuer.log_in(&fixture, "ada", &[]).await).await;
     fixture.run(&format!("user offboard {id} --yes")).await;
     fixture.run("sso delete --yes").await;
-    for mount in ["first", "second", "own"] {
-        fixture
-            .run(&format!("auth create jwt --auth-mount {mount}"))
-            .await;
-        assert!(jwt_login(&fixture, &issuer, mount, "id-ada").await.is_none());
+    for mount in ["first", "second"] {
+        enable_jwt(&fixture, mount).await;
     }
-    let entity_at = async |mount: &str| {
-        let caller = jwt_login(&fixture, &issuer, mount, "id-ada").await;
-        entity_id(&caller.expect("a login")).await
-    };
-    fixture
-        .run(&format!("user unlink {id} auth/first/id-ada --yes"))
-        .await;
-    assert_ne!(entity_at("first").await, id);
-
-    let output = fixture.run(&format!("user enable {id}")).await;
-    assert_ne!(entity_at("second").await, id);
-    let link = format!("user link {id} auth/own/id-ada");
-    assert_contains(&output, &link);
-    fixture.run(&format!("{link} --yes")).await;
-    assert_eq!(entity_at("own").await, id);
+    let accessor = root.get("sys/auth").await.json()["data"]["first/"]["accessor"].take();
+    let alias = json!({"name": "id-ada", "mount_accessor": accessor});
+    root.post("identity/entity-alias", alias).await.expect(200);
+    let stranger = jwt_login(&fixture, &issuer, "first", "id-ada").await;
+    assert_ne!(entity_id(&stranger.expect("a login")).await, id);
+    assert!(jwt_login(&fixture, &issuer, "second", "id-ada").await.is_none());
 }
 
 async fn edits_block_no_removal(fixture: &Fixture, issuer: &Issuer) {

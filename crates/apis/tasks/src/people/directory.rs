@@ -1,7 +1,7 @@
 //! Lists people, and resolves a name to exactly one of them.
 
 use super::{
-    Running, blocks, details,
+    Running, details,
     inquiry::{AuthMount, Inquiry, parse},
     links,
     memberships::DatedMembership,
@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
+    kinds::AuthKind,
     messages::ErrorCode,
     tasks::{
         Step, StepOutcome,
@@ -40,6 +41,8 @@ pub(super) const PERSONAL_KINDS: [&str; 6] = ["cn", "email", "dns", "uri", "tail
 #[derive(Default)]
 pub(super) struct Account {
     pub person: Person,
+    /// Whether the entity has the mark that keeps them out of an auth method that replaces theirs.
+    pub is_offboarded: bool,
     /// The entity's ID, then those of merged entities and `duplicates`. Empty if there is no entity.
     pub entity_ids: Vec<String>,
     pub policies: Vec<String>,
@@ -60,6 +63,7 @@ pub(super) struct Account {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct EntityExtras {
+    offboarded: bool,
     verified_name: Option<String>,
     verified_email: Option<String>,
     certificate_principals: Vec<String>,
@@ -123,6 +127,7 @@ impl Account {
         };
         Ok(Self {
             person,
+            is_offboarded: extras.offboarded,
             entity_ids: [entity.id].into_iter().chain(entity.merged_entity_ids).collect(),
             policies: entity.policies,
             direct_group_ids: entity.direct_group_ids,
@@ -223,13 +228,11 @@ impl Account {
         self.person.logins.iter().any(|login| login.accessor == accessor)
     }
 
-    /// The logins `auth/MOUNT/NAME` with their names at removed auth methods of this one's type, unless they have a login here.
-    pub(super) fn former_logins(&self, mount: &AuthMount) -> Vec<String> {
-        if self.has_login_at(&mount.accessor) {
-            return Vec::new();
-        }
-        let names = blocks::former_names(&self.person, &mount.method);
-        names.iter().map(|name| format!("{}{name}", mount.path)).collect()
+    /// Whether they had this name at a removed auth method with this one's kind of provider, and have no login here.
+    pub(super) fn had_login_like(&self, mount: &AuthMount, name: &str) -> bool {
+        let provider = AuthKind::parse(&mount.method).and_then(AuthKind::account_provider);
+        let is_match = |login: &PersonLogin| login.name == name && removed_provider(login) == provider;
+        provider.is_some() && !self.has_login_at(&mount.accessor) && self.person.logins.iter().any(is_match)
     }
 
     /// Their names, those of their certificates, and the local parts of both, in lowercase.
@@ -293,10 +296,10 @@ pub(super) fn is_behind_caller(inquiry: &Inquiry, principal: &str) -> bool {
         .any(|link| link.principal.as_deref() == Some(principal))
 }
 
-/// The type of a login's auth method, if that was removed and a provider has the account. Only the accessor still names it.
-pub(super) fn removed_provider(login: &PersonLogin) -> Option<&str> {
-    let (method, _) = login.accessor.strip_prefix("auth_")?.split_once('_')?;
-    (login.mount.is_empty() && matches!(method, "oidc" | "jwt" | "ldap" | "github")).then_some(method)
+/// The kind of provider that has a login's account, if its auth method was removed.
+pub(crate) fn removed_provider(login: &PersonLogin) -> Option<AuthKind> {
+    let provider = AuthKind::of_accessor(&login.accessor)?.account_provider();
+    provider.filter(|_| login.mount.is_empty())
 }
 
 pub(super) fn former_entities(alias: &Alias) -> BTreeSet<&str> {

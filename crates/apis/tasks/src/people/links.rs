@@ -3,10 +3,9 @@
 use super::{
     Running,
     administrators::{Cover, Departure},
-    blocks,
     directory::{self, ALIAS_PATH, Account, FORMER_ENTITIES_KEY},
     inquiry::{AuthMount, Inquiry, text},
-    step,
+    offboard, step,
     tokens::{self, Holder},
 };
 use crate::{Api, TaskError, effective, permissions::Permissions, sso::ldap::check};
@@ -154,12 +153,10 @@ impl Linking {
     }
 
     async fn link_login(&mut self) -> Result<(), TaskError> {
-        // An offboarded person's former name may be a stranger's at this auth method, so it is only blocked.
-        let mut is_block = false;
         let other = match self.login.starts_with("auth/") {
             true => match account_at(&self.inquiry, &self.login).await {
-                Err(error) if error.code == ErrorCode::NotFound => {
-                    is_block = self.account.person.is_disabled;
+                // An offboarded person's former name is blocked without a link, and may be a stranger's here.
+                Err(error) if error.code == ErrorCode::NotFound && !self.account.person.is_disabled => {
                     self.former_account().await?.ok_or(error)?
                 }
                 account => account?,
@@ -175,9 +172,7 @@ impl Linking {
         check_compatible(&self.account, &other)?;
         let (name, other_name) = (&self.account.person.name, directory::describe(&other.person));
         if self.account.person.is_disabled {
-            if !is_block {
-                check_removable(&self.inquiry, &other).await?;
-            }
+            check_removable(&self.inquiry, &other).await?;
             self.report.warnings.push(format!(
                 "{name} is disabled, so this locks out {other_name} too. Repeat `conclave user offboard` to cover it."
             ));
@@ -193,10 +188,7 @@ impl Linking {
                 login.name
             ));
             self.prepare(ALIAS_PATH).await?;
-            let mut alias = json!({ "name": login.name, "mount_accessor": login.accessor, "canonical_id": self.account.person.id });
-            if is_block {
-                alias["custom_metadata"] = json!({ (blocks::BLOCK_KEY): "true" });
-            }
+            let alias = json!({ "name": login.name, "mount_accessor": login.accessor, "canonical_id": self.account.person.id });
             return self.write("alias", ALIAS_PATH, alias).await;
         }
         self.prepare(MERGE_PATH).await?;
@@ -220,12 +212,14 @@ impl Linking {
     async fn former_account(&self) -> Result<Option<Account>, TaskError> {
         let mounts = self.inquiry.auth_mounts(self.inquiry.api.namespace()).await?;
         Ok(mounts.iter().find_map(|mount| {
-            let is_former = self.account.former_logins(mount).contains(&self.login);
-            is_former.then(|| Account::of_user(mount, &self.login[mount.path.len()..]))
+            let name = self.login.strip_prefix(&mount.path)?;
+            self.account
+                .had_login_like(mount, name)
+                .then(|| Account::of_user(mount, name))
         }))
     }
 
-    /// Moves a login to a new entity, which is disabled if the person is. A block is deleted instead.
+    /// Moves a login to a new entity, which is disabled if the person is.
     async fn unlink_login(&mut self) -> Result<(), TaskError> {
         let (api, person) = (&self.inquiry.api, &self.account.person);
         let login = person.logins.iter().find(|login| {
@@ -243,13 +237,6 @@ impl Linking {
         let alias = alias.ok_or_else(|| {
             TaskError::conflict("it is their only login; `conclave user offboard` ends its access")
         })?;
-        if person.is_disabled && blocks::is_block(alias) {
-            self.report.warnings.push(format!(
-                "This widens access: {} is no longer blocked, and logs in as a new person.",
-                self.login
-            ));
-            return blocks::delete(api, alias, &mut self.report).await;
-        }
         let (alias_path, mut permissions) = (format!("{ALIAS_PATH}/id/{}", alias.id), Permissions::default());
         permissions.require(ENTITY_PATH, &["update"]);
         permissions.require(&alias_path, &["update"]);
@@ -279,7 +266,10 @@ impl Linking {
         let holder = Holder::of_account(&self.account);
         tokens::sweep(api, &holder, steps).await?;
         let entity = api
-            .write(ENTITY_PATH, &json!({ "disabled": person.is_disabled }))
+            .write(
+                ENTITY_PATH,
+                &offboard::disabling_body(person.is_disabled, self.account.is_offboarded),
+            )
             .await?
             .data()?;
         steps.push(creation);

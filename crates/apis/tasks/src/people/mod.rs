@@ -10,7 +10,6 @@
 //! | `app_tokens` | revokes the tokens of an application's former login |
 //! | `users` | adds and removes userpass users, and sets their passwords |
 //! | `offboard` | disables a person and revokes their tokens; enables them again |
-//! | `blocks` | the aliases that block an offboarded person's former login name at a new auth method |
 //! | `administrators` | whether another administrator remains |
 //! | `exposure` | what the audit log knows about a person, and the rotation checklist |
 //! | `created`, `secret_ids`, `passwords` | the credentials that a person created for others |
@@ -24,7 +23,6 @@ mod activity;
 mod administrators;
 mod app_tokens;
 mod applications;
-mod blocks;
 mod certificates;
 mod created;
 mod details;
@@ -47,8 +45,8 @@ mod users;
 
 pub(crate) use app_tokens::{revoke_all_app_tokens, revoke_app_tokens};
 pub use applications::{list_applications, show_application};
-pub(crate) use blocks::{BLOCK_KEY, former_names, login_command};
 pub use details::show;
+pub(crate) use directory::removed_provider;
 pub use directory::{find, list, list_disabled};
 pub use links::{link, unlink};
 pub use offboard::{enable, offboard};

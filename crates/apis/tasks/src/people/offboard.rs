@@ -7,7 +7,6 @@
 use super::{
     Running,
     administrators::{Cover, Departure},
-    blocks,
     created::{self, CreatedCredential, Inventory},
     details::{audit_selection, audit_selections},
     directory::{self, Account},
@@ -26,7 +25,7 @@ use conclave_proto::{
     },
 };
 use futures::FutureExt;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn offboard(api: Api, request: OffboardRequest) -> Running<OffboardResult> {
@@ -73,15 +72,11 @@ pub fn enable(api: Api, request: EnableRequest) -> Running<PersonResult> {
         if account.person.is_disabled || account.duplicates.iter().any(|other| other.person.is_disabled) {
             let api = &inquiry.api;
             check_permissions(api, &account).await?;
-            let deletion = blocks::delete_all(api, &account, &mut report).await;
-            deletion.map_err(|error| error.after(&report.steps))?;
             if !request.dry_run {
                 let sweep = tokens::sweep(api, &Holder::of_account(&account), &mut report.steps).await;
                 sweep.map_err(|error| error.after(&report.steps))?;
                 set_disabled(api, &account, false).await.map_err(|error| error.after(&report.steps))?;
                 account.person.is_disabled = false;
-                let aliases = &account.aliases;
-                account.person.logins.retain(|login| !aliases.get(&login.accessor).is_some_and(blocks::is_block));
             }
             let result = set_duplicates_disabled(api, &account, false, request.dry_run, &mut report.steps).await;
             result.map_err(|error| error.after(&report.steps))?;
@@ -142,9 +137,7 @@ async fn lock_out(
 ) -> Result<usize, TaskError> {
     let api = &inquiry.api;
     account.ensure_entity(inquiry, false, steps).await?;
-    if !account.person.is_disabled {
-        set_disabled(api, account, true).await?;
-    }
+    set_disabled(api, account, true).await?;
     steps.push(disabling_step(account, true, false));
     // Of two runs that each counted on the other's person, at least the later one sees that here.
     if cover == Cover::Other
@@ -310,9 +303,29 @@ async fn is_valid_token(inquiry: &Inquiry, accessor: &str) -> bool {
 }
 
 async fn set_disabled(api: &Api, account: &Account, is_disabled: bool) -> Result<(), TaskError> {
-    api.write(&account.entity_path(), &json!({ "disabled": is_disabled }))
+    let needs_mark = is_disabled && !account.is_offboarded && api.facts().has_version_15();
+    if is_disabled && account.person.is_disabled && !needs_mark {
+        return Ok(());
+    }
+    let path = account.entity_path();
+    let result = api
+        .write(&path, &disabling_body(is_disabled, needs_mark))
         .await
-        .map(drop)
+        .map(drop);
+    match result {
+        // A policy that allows only the parameter `disabled` must still lock them out.
+        Err(error) if needs_mark && error.code == ErrorCode::Denied => {
+            api.write(&path, &disabling_body(true, false)).await.map(drop)
+        }
+        result => result,
+    }
+}
+
+pub(super) fn disabling_body(is_disabled: bool, is_offboarded: bool) -> Value {
+    match is_offboarded {
+        true => json!({ "disabled": is_disabled, "offboarded": true }),
+        false => json!({ "disabled": is_disabled }),
+    }
 }
 
 async fn set_duplicates_disabled(
@@ -323,7 +336,7 @@ async fn set_duplicates_disabled(
     steps: &mut Vec<Step>,
 ) -> Result<(), TaskError> {
     for duplicate in &account.duplicates {
-        if !dry_run && duplicate.person.is_disabled != is_disabled {
+        if !dry_run && (is_disabled || duplicate.person.is_disabled) {
             set_disabled(api, duplicate, is_disabled).await?;
         }
         steps.push(disabling_step(duplicate, is_disabled, dry_run));

@@ -1,7 +1,6 @@
 //! The access that a person may keep, because it does not depend on their entity. It can only be found by their names.
 
 use super::{
-    blocks,
     directory::{self, Account},
     inquiry::{AuthMount, Inquiry},
     mappings, questions,
@@ -43,9 +42,6 @@ pub(super) async fn find(
         let mounts = inquiry.tolerate("Auth methods", inquiry.auth_mounts(&namespace).await)?;
         for mount in mounts.unwrap_or_default() {
             open.extend(questions::about_method(inquiry, account, &mount).await);
-            if mount.namespace == inquiry.api.namespace() {
-                remaining.extend(unlinked_login(account, &mount));
-            }
             match AuthKind::parse(&mount.method) {
                 Some(Cert) => remaining.extend(cert_roles(inquiry, account, &mount).await?),
                 Some(Ldap | Github) => {
@@ -90,7 +86,7 @@ pub(super) async fn find(
     for login in &account.person.logins {
         if directory::removed_provider(login).is_some() {
             let name = format!("{} at a removed auth method", login.name);
-            let advice = "Disable their account at the provider too, or they can log in again at another auth method that trusts it.";
+            let advice = "Disable their account at the provider too, or they may be able to log in again under another name, or in another namespace.";
             remaining.push(item(RemainingKind::Provider, &name, advice));
             continue;
         }
@@ -151,24 +147,6 @@ pub(super) fn item(kind: RemainingKind, name: &str, advice: &str) -> RemainingAc
         person_id: None,
         namespace: None,
     }
-}
-
-/// An auth method that may have replaced theirs. Only an administrator knows whether it has the same provider: at another one,
-/// the link would give a stranger's account this entity.
-fn unlinked_login(account: &Account, mount: &AuthMount) -> Option<RemainingAccess> {
-    let logins = account.former_logins(mount);
-    if logins.is_empty() {
-        return None;
-    }
-    let command = |login: &String| blocks::login_command("link", &account.person.id, login, &mount.namespace);
-    let advice = format!(
-        "If it has the same provider as their removed auth method, they can log in here as a new person until you run {}.",
-        Vec::from_iter(logins.iter().map(command)).join(" or ")
-    );
-    Some(RemainingAccess {
-        namespace: Some(mount.namespace.clone()),
-        ..item(RemainingKind::Provider, &mount.path, &advice)
-    })
 }
 
 /// Each first login creates an entity, so one person can have several.

@@ -1,21 +1,23 @@
-//! Blocks the login names of offboarded people when an auth method is deleted and created again.
+//! Tells administrators about offboarded people when an auth method is deleted and created again.
 //!
-//! A first login at the new auth method would create an enabled entity. So each disabled entity gets its former login there.
-//! The provider may be another one, at which that name is a stranger's. That must gain nothing, so enabled entities get none,
-//! and `people/enable` deletes it.
+//! The login itself rejects a person whose entity is marked as `offboarded`. People who were offboarded before state machine
+//! version 15 are only disabled, so they get that mark here.
 
 use crate::{
     Api, TaskError, people,
     permissions::Permissions,
     setup::auth_mounts::{AuthMount, AuthMounts},
 };
-use conclave_proto::tasks::{
-    TaskReport,
-    people::{Person, SearchRequest},
-    sso::BlockOffboardedRequest,
+use conclave_proto::{
+    kinds::AuthKind,
+    tasks::{
+        TaskReport,
+        people::{Person, SearchRequest},
+        sso::BlockOffboardedRequest,
+    },
 };
 use futures::{FutureExt, future::BoxFuture};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// Names the offboarded people who have a login at an auth method that is about to be deleted.
 pub(crate) fn deletion_warning<'a>(api: &'a Api, auth_path: &str) -> BoxFuture<'a, Option<String>> {
@@ -53,12 +55,10 @@ pub fn block_offboarded(
                 "there is no OIDC, JWT, LDAP or GitHub auth method at auth/{path}/"
             ))
         };
-        let mount = mounts
-            .get(path)
-            .filter(|mount| mount.takes_jwts() || matches!(mount.kind.as_str(), "ldap" | "github"));
+        let mount = mounts.get(path).filter(|mount| provider_of(mount).is_some());
         let mount = mount.ok_or_else(missing)?;
         let mut report = TaskReport::default();
-        add_logins(&api, mount, &mut report.warnings).await?;
+        mark_people(&api, mount, &mut report.warnings).await?;
         Ok(report)
     }
     .boxed()
@@ -67,7 +67,7 @@ pub fn block_offboarded(
 /// Locks them out of a new auth method. The setup is complete by then, so a failure is a warning.
 pub(super) async fn lock_out(api: &Api, mount: &AuthMount, report: &mut TaskReport) {
     if !report.dry_run
-        && let Err(error) = add_logins(api, mount, &mut report.warnings).await
+        && let Err(error) = mark_people(api, mount, &mut report.warnings).await
     {
         report.warnings.push(format!(
             "people who were offboarded at an earlier auth method may be able to log in at auth/{}/: {}",
@@ -76,68 +76,38 @@ pub(super) async fn lock_out(api: &Api, mount: &AuthMount, report: &mut TaskRepo
     }
 }
 
-async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) -> Result<(), TaskError> {
-    let mut offboarded = disabled_people(api).await?;
-    offboarded.retain(|person| {
-        person.logins.iter().any(|login| login.mount.is_empty()) || person.logins.is_empty()
-    });
-    if offboarded.is_empty() {
+fn provider_of(mount: &AuthMount) -> Option<AuthKind> {
+    AuthKind::parse(&mount.kind)?.account_provider()
+}
+
+/// Marks and names the disabled people who had a login at a deleted auth method with this one's kind of provider.
+async fn mark_people(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) -> Result<(), TaskError> {
+    let Some(provider) = provider_of(mount) else {
         return Ok(());
-    }
-    let may_have_logins = mount.exists;
-    // The plan has only a placeholder for the accessor.
-    let mounts = AuthMounts::read(api, &mut Permissions::default()).await?;
-    let missing = || TaskError::not_found("the auth method could not be read");
-    let mount = mounts.get(&mount.path).ok_or_else(missing)?;
-    let (mut locked_names, mut unknown_names) = (Vec::new(), Vec::new());
-    for person in offboarded {
-        let logins = &person.logins;
-        if logins.iter().any(|login| login.accessor == mount.accessor) {
-            continue;
-        }
-        let names = people::former_names(&person, &mount.kind);
-        if let [name] = names.as_slice() {
-            // Writing an alias that exists would take it from its entity, which may be a stranger's.
-            if may_have_logins && let Some(owner) = owner_of_login(api, mount, name).await? {
-                if owner["disabled"] != true {
-                    warnings.push(format!(
-                        "{} is offboarded, but their former login name is in use at auth/{}/. If that is the same person, offboard {} too",
-                        person.name, mount.path, owner["id"].as_str().unwrap_or_default()
-                    ));
-                }
-                continue;
+    };
+    let (mut blocked_names, mut unknown_names) = (Vec::new(), Vec::new());
+    for person in disabled_people(api).await? {
+        if person
+            .logins
+            .iter()
+            .any(|login| people::removed_provider(login) == Some(provider))
+        {
+            api.facts().require_version_15("blocking them")?;
+            let path = format!("identity/entity/id/{}", person.id);
+            let entity = api.read(&path).await?;
+            if entity.is_some_and(|entity| entity["offboarded"] != true) {
+                api.write(&path, &json!({ "offboarded": true })).await?;
             }
-            let alias = json!({
-                "name": name,
-                "mount_accessor": mount.accessor,
-                "canonical_id": person.id,
-                "custom_metadata": { (people::BLOCK_KEY): "true" },
-            });
-            api.write("identity/entity-alias", &alias).await?;
-            locked_names.push(person.name);
-        } else if !names.is_empty() {
-            // A person has one alias per auth method, so a wrong one would prevent linking the right one.
-            let command = |name: &String| {
-                let login = format!("auth/{}/{name}", mount.path);
-                people::login_command("link", &person.id, &login, api.namespace())
-            };
-            warnings.push(format!(
-                "{} is offboarded, but is not blocked at auth/{}/, because they had several login names. Block the one that \
-                 they have there with {}",
-                person.name,
-                mount.path,
-                Vec::from_iter(names.iter().map(command)).join(" or ")
-            ));
-        } else if logins.is_empty() {
+            blocked_names.push(person.name);
+        } else if person.logins.is_empty() {
             unknown_names.push(person.name);
         }
     }
-    if !locked_names.is_empty() {
+    if !blocked_names.is_empty() {
         warnings.push(format!(
-            "the former login names of these offboarded people are blocked: {}. They can log in under a new name, so disable \
-             their accounts at the provider. If this is another provider, at which such a name is someone else's, run {}",
-            locked_names.join(", "),
-            people::login_command("unlink", "PERSON", &format!("auth/{}/NAME", mount.path), api.namespace())
+            "the former logins of these offboarded people are blocked: {}. A provider may give them a new name and ID, so \
+             disable their accounts there",
+            blocked_names.join(", ")
         ));
     }
     if !unknown_names.is_empty() {
@@ -147,13 +117,6 @@ async fn add_logins(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) ->
         ));
     }
     Ok(())
-}
-
-/// The entity that has this login.
-async fn owner_of_login(api: &Api, mount: &AuthMount, name: &str) -> Result<Option<Value>, TaskError> {
-    let alias = json!({ "alias_name": name, "alias_mount_accessor": mount.accessor });
-    let entity = api.write("identity/lookup/entity", &alias).await?.data()?;
-    Ok(entity)
 }
 
 async fn disabled_people(api: &Api) -> Result<Vec<Person>, TaskError> {

@@ -1,6 +1,9 @@
 //! Removes the entity aliases of an auth mount that was destroyed.
 
-use super::entity::{DIRECTORY, Entity, EntityKey, find_in_draft, replace};
+use super::{
+    entity::{DIRECTORY, Entity, EntityKey, find_in_draft, replace},
+    offboarded::provider_of,
+};
 use conclave_catalog::registry::Draft;
 use conclave_service::{
     mounts::AuthCleanUpHook,
@@ -25,8 +28,7 @@ pub fn alias_cleanup_hook(operations: Arc<Operations>) -> Box<AuthCleanUpHook> {
 /// Whether the entity has an alias to remove. A disabled entity keeps one from a provider: the account outlives the mount,
 /// and a later auth method must block its name.
 fn has_obsolete_alias(entity: &Entity, accessor: &str) -> bool {
-    let prefixes = ["auth_oidc_", "auth_jwt_", "auth_ldap_", "auth_github_"];
-    let is_kept = entity.is_disabled && prefixes.iter().any(|prefix| accessor.starts_with(prefix));
+    let is_kept = entity.is_disabled && provider_of(accessor).is_some();
     !is_kept && entity.alias(accessor).is_some()
 }
 

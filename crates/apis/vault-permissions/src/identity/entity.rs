@@ -5,7 +5,7 @@
 use super::{certificate_link, group_age::Confirmation};
 use conclave_api::AppState;
 use conclave_catalog::registry::{Draft, HistoryView, IndexedRecord, Page, Record, RecordLookup};
-use conclave_proto::tasks::APP_KEY;
+use conclave_proto::{kinds::AuthKind, tasks::APP_KEY};
 use conclave_service::{
     mounts::Engine,
     operations::{OperationError, Operations},
@@ -39,6 +39,9 @@ pub struct Entity {
     pub policies: Vec<String>,
     /// The tokens of a disabled entity are denied everything.
     pub is_disabled: bool,
+    /// While it is disabled, its accounts cannot become new entities after their auth method is deleted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_offboarded: bool,
     /// The IDs of the entities that were merged into this one.
     pub merged: Vec<String>,
     /// At most one per auth mount.
@@ -145,6 +148,7 @@ impl IndexedRecord for Entity {
             keys.extend(role.map(|name| SharedKey::Role { mount_accessor, name }));
             let unbound_id = alias.known_provider_id().filter(|_| alias.provider_id.is_none());
             keys.extend(unbound_id.map(|id| SharedKey::UnboundProviderId { mount_accessor, id }));
+            keys.extend(self.offboarded_keys(alias));
         }
         let keys = keys.into_iter().map(SharedKey::text);
         keys.chain(self.search_keys()).collect()
@@ -176,10 +180,19 @@ pub enum SharedKey<'a> {
         mount_accessor: &'a str,
         id: &'a str,
     },
+    /// The name of an offboarded person's account.
+    OffboardedName {
+        provider: AuthKind,
+        name: &'a str,
+    },
+    OffboardedProviderId {
+        provider: AuthKind,
+        id: &'a str,
+    },
 }
 
 impl SharedKey<'_> {
-    fn text(self) -> String {
+    pub(super) fn text(self) -> String {
         match self {
             Self::Policy(name) => format!("policy/{name}"),
             Self::Role { mount_accessor, name } => format!("role/{mount_accessor}/{}", fold_case(name)),
@@ -191,6 +204,10 @@ impl SharedKey<'_> {
                 format!("former/{mount_accessor}/{}", fold_case(name))
             }
             Self::UnboundProviderId { mount_accessor, id } => format!("id/{mount_accessor}/{id}"),
+            Self::OffboardedName { provider, name } => {
+                format!("offboarded-name/{}/{}", provider.name(), fold_case(name))
+            }
+            Self::OffboardedProviderId { provider, id } => format!("offboarded-id/{}/{id}", provider.name()),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! | `entity`, `group` | the stored records and their indexes |
 //! | `membership`, `group_age` | an entity's groups at a given time |
 //! | `login`, `provider_account` | find or create the entity for a login |
+//! | `offboarded` | recognizes an offboarded person's first login at an auth method that replaces theirs |
 //! | `verified_name` | the name by which a person is shown |
 //! | `search_keys` | finds the candidates of a search by whole names |
 //! | `token_entity` | a token's entity, for authorization |
@@ -21,6 +22,7 @@ pub mod group_age;
 pub mod holders;
 pub mod login;
 pub mod membership;
+pub mod offboarded;
 pub mod provider_account;
 pub mod search_keys;
 pub mod snapshot;

@@ -27,7 +27,7 @@ mod views;
 
 pub use alias_cleanup::alias_cleanup_hook;
 pub use conclave_vault_permissions::identity::certificate_link::LinkedCertificates;
-pub(crate) use conclave_vault_permissions::identity::holders;
+pub(crate) use conclave_vault_permissions::identity::{holders, offboarded};
 pub use entity::{audit_alias, audited_ids as audited_entity_ids, count as count_entities};
 pub(crate) use group_age::ConfirmationLimits;
 pub use group_age::GroupMaxAge;

@@ -191,6 +191,15 @@ async fn login_entity(
         account: auth_result.account.clone(),
         limits,
     };
+    // `current_mount` has taken the read barrier.
+    if identity::offboarded::is_former_login(app, &address.namespace, &login_alias, deadline).await? {
+        let name = &auth_result.alias;
+        let error = VaultError::Forbidden(format!(
+            "permission denied: an offboarded person had this account or name at a deleted auth method. If you are someone \
+             else, ask an administrator to create an entity alias with the name {name:?} and the mount accessor {mount_accessor}"
+        ));
+        return Err(reject_login(app, caller, address, name, error).await);
+    }
     let (newcomer, home) = (without_preconditions(caller), address.namespace_path());
     match identity::find_or_create_entity(app, &newcomer, home, login_alias, deadline).await {
         Err(OperationError::Denied) => {

@@ -293,10 +293,10 @@ async fn create(
         body["description"] = description.as_str().into();
     }
     session.send(VaultRequest::write(&path.route(), &body)).await?;
-    if matches!(
-        AuthKind::parse(kind),
-        Some(AuthKind::Oidc | AuthKind::Jwt | AuthKind::Ldap | AuthKind::Github)
-    ) {
+    if AuthKind::parse(kind)
+        .and_then(AuthKind::account_provider)
+        .is_some()
+    {
         conclave_cli_tasks::block_offboarded(session, &path.to_string()).await;
     }
     settings.check_stored(session, path).await?;
