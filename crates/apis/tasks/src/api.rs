@@ -108,9 +108,15 @@ impl Api {
 
     /// The keys of a `LIST`. Empty for a 404.
     pub async fn list(&self, path: &str) -> Result<Vec<String>, TaskError> {
-        match self.find(VaultRequest::list(path)).await? {
-            Some(data) => typed(path, data).map(|Keys { keys }| keys),
-            None => Ok(Vec::new()),
+        keys_of(path, self.find(VaultRequest::list(path)).await?)
+    }
+
+    /// Like [`Self::list`], for a route that takes a `prefix`. The result may have other keys too.
+    pub(crate) async fn list_with_prefix(&self, path: &str, prefix: &str) -> Result<Vec<String>, TaskError> {
+        match self.find(VaultRequest::list(path).query("prefix", prefix)).await {
+            // The caller's policy may allow the list only without this parameter.
+            Err(error) if error.is_denied() => self.list(path).await,
+            result => keys_of(path, result?),
         }
     }
 
@@ -256,6 +262,10 @@ impl Reply {
     pub fn body(&self) -> &[u8] {
         &self.response.body
     }
+}
+
+fn keys_of(path: &str, data: Option<Value>) -> Result<Vec<String>, TaskError> {
+    data.map_or(Ok(Vec::new()), |data| typed(path, data).map(|Keys { keys }| keys))
 }
 
 /// Gives a type to the `data` that was read at `path`.

@@ -110,7 +110,7 @@ impl PolicyAccess for Backends {
     }
 
     fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String> {
-        policy_names(app, namespace, records)
+        policy_names(app, namespace, records, "")
     }
 
     fn policy(

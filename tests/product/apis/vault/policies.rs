@@ -41,6 +41,26 @@ async fn policies_are_written_read_listed_and_deleted() {
 }
 
 #[tokio::test]
+async fn a_prefix_selects_stored_and_built_in_policies() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    for name in ["dba", "dev", "team", "team-a", "team-b", "teams"] {
+        let path = format!("sys/policies/acl/{name}");
+        root.post(&path, json!({ "policy": TEXT })).await.expect(204);
+    }
+    let list =
+        async |prefix: &str| send(root.request("LIST", &format!("sys/policies/acl?prefix={prefix}"))).await;
+    for (prefix, names) in [
+        ("team-", json!(["team-a", "team-b"])),
+        ("d", json!(["dba", "default", "dev"])),
+        ("r", json!(["root"])),
+    ] {
+        assert_eq!(list(prefix).await.expect(200).json()["data"]["keys"], names);
+    }
+    list("x").await.expect(404);
+}
+
+#[tokio::test]
 async fn an_expired_policy_leaves_the_list_without_a_write() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);

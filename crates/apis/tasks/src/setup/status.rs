@@ -40,7 +40,7 @@ pub(crate) async fn list<S: DeserializeOwned, T>(
     }
     let (prefix, after) = (format!("{}-", kind.command()), request.after.unwrap_or_default());
     let mut setups = Vec::new();
-    for policy in api.list(POLICIES_PATH).await? {
+    for policy in api.list_with_prefix(POLICIES_PATH, &prefix).await? {
         let name = policy.strip_prefix(&prefix).filter(|name| *name > after.as_str());
         setups.extend(name.and_then(|name| SetupName::new(kind, name).ok()));
     }

@@ -183,15 +183,24 @@ impl PolicyNameIndex {
 
 /// The sorted names of all policies that can be assigned, except `root`.
 pub fn names(records: &Records, now_ms: u64) -> Vec<String> {
+    names_with_prefix(records, "", now_ms)
+}
+
+/// Those of [`names`] that start with `prefix`. It does not visit the others.
+pub fn names_with_prefix(records: &Records, prefix: &str, now_ms: u64) -> Vec<String> {
     let build = || Ok::<_, Infallible>(PolicyNameIndex::build(records));
     let Ok(name_index) = records.index_of(&[StoredPolicy::KIND], build);
-    let mut names = Vec::with_capacity(name_index.0.len());
-    for (name, expires_ms) in &name_index.0 {
+    let start = name_index.0.partition_point(|(name, _)| name.as_str() < prefix);
+    let entries = name_index.0[start..].iter();
+    let mut names = Vec::new();
+    for (name, expires_ms) in entries.take_while(|(name, _)| name.starts_with(prefix)) {
         if expires_ms.is_none_or(|expires_ms| now_ms < expires_ms) {
             names.push(name.clone());
         }
     }
-    if let Err(index) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT)) {
+    if DEFAULT.starts_with(prefix)
+        && let Err(index) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT))
+    {
         names.insert(index, DEFAULT.to_owned());
     }
     names

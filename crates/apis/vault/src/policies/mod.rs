@@ -91,7 +91,8 @@ enum PolicyRoute {
 }
 
 pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
-    PolicyRoute::Current.list(&call, "").await
+    let prefix = crate::query::parameter(call.query(), "prefix").unwrap_or_default();
+    PolicyRoute::Current.list(&call, &prefix).await
 }
 
 pub(super) async fn list_legacy(call: Call) -> Result<ApiResponse, VaultError> {
@@ -157,10 +158,15 @@ pub(super) async fn delete(call: Call, path: PathParameter) -> Result<ApiRespons
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
-/// The names of a namespace's policies, with `root` last.
-pub(crate) fn policy_names(app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String> {
-    let mut names = stored::names(records, stored::expiry_clock_ms(app));
-    if namespace.is_root() {
+/// The names of a namespace's policies that start with `prefix`, with `root` last.
+pub(crate) fn policy_names(
+    app: &AppState,
+    namespace: &Namespace,
+    records: &Records,
+    prefix: &str,
+) -> Vec<String> {
+    let mut names = stored::names_with_prefix(records, prefix, stored::expiry_clock_ms(app));
+    if namespace.is_root() && ROOT.starts_with(prefix) {
         names.push(ROOT.to_owned());
     }
     names
@@ -201,8 +207,7 @@ impl PolicyRoute {
         let records = operations
             .see_records(&call.caller, home, description, call.deadline())
             .await?;
-        let mut names = policy_names(&call.app, &call.address.namespace, &records);
-        names.retain(|name| name.starts_with(prefix));
+        let mut names = policy_names(&call.app, &call.address.namespace, &records, prefix);
         call.bearer.retain_visible(&mut names);
         if names.is_empty() {
             return Err(VaultError::Nothing);

@@ -16,6 +16,7 @@ use conclave_proto::{
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::collections::BTreeSet;
 
 /// The namespaces and policies that one page examines.
 const READS_MAX: usize = 200;
@@ -47,7 +48,7 @@ pub async fn repair(api: Api, request: RepairRequest) -> Result<ListPage<WideRul
         reads += 1;
         let api = api.in_namespace(&namespace);
         let full_path = |path: &str| format!("{namespace}/{path}").trim_start_matches('/').to_owned();
-        let mut policies = match api.list(POLICIES_PATH).await {
+        let mut policies = match setup_policies(&api).await {
             Err(error) if error.is_denied() => {
                 page.unreadable.push(full_path(POLICIES_PATH));
                 continue;
@@ -55,7 +56,6 @@ pub async fn repair(api: Api, request: RepairRequest) -> Result<ListPage<WideRul
             result => result?,
         };
         policies.retain(|policy| (namespace.as_str(), policy.as_str()) > after);
-        policies.sort_unstable();
         for policy in policies {
             let Some(setup) = setup_of(&policy) else {
                 continue;
@@ -72,6 +72,16 @@ pub async fn repair(api: Api, request: RepairRequest) -> Result<ListPage<WideRul
         }
     }
     Ok(page)
+}
+
+/// The names of at least the policies of teams and applications.
+async fn setup_policies(api: &Api) -> Result<BTreeSet<String>, TaskError> {
+    let mut policies = BTreeSet::new();
+    for kind in [SetupKind::Team, SetupKind::App] {
+        let prefix = format!("{}-", kind.command());
+        policies.extend(api.list_with_prefix(POLICIES_PATH, &prefix).await?);
+    }
+    Ok(policies)
 }
 
 fn setup_of(policy: &str) -> Option<SetupName> {
