@@ -16,7 +16,6 @@ use conclave_proto::{
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::collections::BTreeSet;
 
 /// The namespaces and policies that one page examines.
 const READS_MAX: usize = 200;
