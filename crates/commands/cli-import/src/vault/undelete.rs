@@ -246,9 +246,13 @@ impl UndeleteLog for UndeleteJournal {
         self.end(secret).map_err(|error| error.to_string())
     }
 
-    /// The journal has no leftovers, because [`UndeleteDirectory::finish_leftovers`] runs before any mount is copied.
     fn undeleted(&self) -> Result<Vec<(String, Vec<u32>)>, ClientError> {
-        Ok(Vec::new())
+        let entries = read_entries(&self.directory).map_err(|error| match error {
+            CliError::Invalid(reason) => ClientError::Invalid(reason),
+            error => ClientError::Other(error.to_string()),
+        })?;
+        let entries = entries.into_iter().filter(|(_, entry)| entry.store == self.store);
+        Ok(entries.map(|(_, entry)| (entry.secret, entry.versions)).collect())
     }
 
     fn report(&self, note: &str) {
