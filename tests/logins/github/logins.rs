@@ -220,11 +220,60 @@ async fn an_offboarded_account_stays_out_of_a_new_method_under_any_name() {
     fixture.cluster.succeed(&["user", "offboard", id, "--yes"]);
     fixture.root.delete("sys/auth/github").await.expect(204);
     fixture.enable("github").await;
-    assert_error(fixture.log_in(TOKEN).await, 403, "an offboarded person");
+    let rejection = "a disabled entity had this account";
+    assert_error(fixture.log_in(TOKEN).await, 403, rejection);
     fixture.github.set_user(TOKEN, User::new(1, "renamed", ACME, &[]));
-    assert_error(fixture.log_in(TOKEN).await, 403, "an offboarded person");
+    assert_error(fixture.log_in(TOKEN).await, 403, rejection);
     fixture
         .github
         .set_user("member", User::new(2, "hubot", ACME, &[]));
     fixture.session("member").await;
+}
+
+#[tokio::test]
+async fn a_strangers_alias_does_not_admit_the_offboarded_account() {
+    let fixture = Fixture::start(1).await;
+    let (auth, _) = fixture.session(TOKEN).await;
+    let id = auth["entity_id"].as_str().unwrap();
+    fixture.cluster.succeed(&["user", "offboard", id, "--yes"]);
+    fixture.root.delete("sys/auth/github").await.expect(204);
+    for path in ["github", "own"] {
+        fixture.enable(path).await;
+    }
+    let mounts = fixture.read("sys/auth").await;
+    let stranger = User::new(3, "Octocat", ACME, &[]);
+    fixture.github.set_user("stranger", stranger);
+    assert_error(fixture.log_in("stranger").await, 403, "create an entity alias");
+    let alias = json!({"name": "Octocat", "mount_accessor": mounts["github/"]["accessor"]});
+    fixture
+        .root
+        .post("identity/entity-alias", alias)
+        .await
+        .expect(200);
+    assert_error(
+        fixture.log_in(TOKEN).await,
+        403,
+        "a disabled entity had this account",
+    );
+    assert_ne!(fixture.session("stranger").await.0["entity_id"], id);
+
+    let alias = json!({"name": "Octocat", "mount_accessor": mounts["own/"]["accessor"], "canonical_id": id});
+    fixture
+        .root
+        .post("identity/entity-alias", alias)
+        .await
+        .expect(200);
+    assert_error(
+        fixture.log_in_at("auth/own", TOKEN).await,
+        403,
+        "your entity is disabled",
+    );
+
+    fixture.cluster.succeed(&["user", "enable", id]);
+    fixture.enable("linked").await;
+    fixture
+        .cluster
+        .succeed(&["user", "link", id, "auth/linked/Octocat", "--yes"]);
+    let login = fixture.log_in_at("auth/linked", TOKEN).await.expect(200).json();
+    assert_eq!(login["auth"]["entity_id"], id);
 }

@@ -110,7 +110,7 @@ export function AuthMethods() {
   );
 }
 
-/** Blocks the former login names of offboarded people at a new method. Returns the warnings. */
+/** The warnings about which offboarded people are blocked at a new method, and which are not. */
 async function blockOffboarded(type: string, namespace: string, path: string): Promise<string[]> {
   if (!["oidc", "jwt", "ldap", "github"].includes(type)) return [];
   return task<{ warnings: string[] }>("sso/block-offboarded", namespace, { auth_path: path }).then(
@@ -180,6 +180,15 @@ async function offboardedAt({ kind, namespace, path }: Mount): Promise<string> {
   return names.join(", ");
 }
 
+/** Sentences about the enabled people who have the login name of one of those at another method. */
+function namesakesOf(mount: Mount): Promise<string> {
+  const body = { auth_path: methodName(mount) };
+  return task<{ warnings: string[] }>("sso/offboarded-namesakes", mount.namespace, body).then(
+    (report) => report.warnings.map((warning) => ` ${warning}.`).join(""),
+    () => " It is unknown whether they have logged in as someone new.",
+  );
+}
+
 function AuthMethod({ mount, offered }: { mount: Mount; offered: MethodTab[] }) {
   const { namespace, command, href } = useScope();
   const { query } = useRoute();
@@ -203,7 +212,7 @@ function AuthMethod({ mount, offered }: { mount: Mount; offered: MethodTab[] }) 
     const offboarded = await offboardedAt(mount);
     const warning =
       offboarded &&
-      ` An auth method that replaces it may let offboarded people in again (${offboarded}), so disable their accounts at the provider.`;
+      ` An auth method that replaces it may let offboarded people in again (${offboarded}), so disable their accounts at the provider.${await namesakesOf(mount)}`;
     const message = `Nobody can log in with it, and all its tokens are revoked immediately.${isOwn ? " You logged in with it, so you will be logged out." : ""}${warning}`;
     const isRemoved = await confirm({
       title: `Remove the auth method ${name}?`,

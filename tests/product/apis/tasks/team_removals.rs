@@ -219,34 +219,70 @@ async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
     issuer.log_in(&fixture, "ada", &[]).await;
     fixture.run("user offboard ada@example.org --yes").await;
     let yva = entity_id(&issuer.log_in(&fixture, "yva", &[]).await).await;
-    let zoe = entity_id(&issuer.log_in(&fixture, "zoe", &[]).await).await;
-    let kim = entity_id(&issuer.log_in(&fixture, "kim", &[]).await).await;
-    for id in [&yva, &zoe, &kim] {
-        root.post(&format!("identity/entity/id/{id}"), json!({"disabled": true}))
-            .await
-            .expect(204);
-    }
-    root.post(&format!("identity/entity/id/{zoe}"), json!({"offboarded": true}))
+    root.post(&format!("identity/entity/id/{yva}"), json!({"disabled": true}))
         .await
         .expect(204);
-    fixture.run(&format!("user offboard {kim} --yes")).await;
+    // An undo of her enabling disables Zoe again.
+    let zoe = entity_id(&issuer.log_in(&fixture, "zoe", &[]).await).await;
+    fixture.run(&format!("user offboard {zoe} --yes")).await;
+    fixture.run(&format!("user enable {zoe}")).await;
+    let history = fixture.json("history --kind person --limit 1").await;
+    let change_id = history["changes"][0]["id"].as_str().expect("an ID");
+    fixture.run(&format!("undo {change_id} --yes")).await;
     enable_jwt(&fixture, "earlier").await;
     fixture.run("sso delete --yes").await;
     enable_jwt(&fixture, "later").await;
     let log_in =
         async |mount: &str, subject: &str| jwt_login(&fixture, &issuer, mount, subject).await.is_some();
     for mount in ["earlier", "later"] {
-        for subject in ["id-ada", "id-zoe", "id-kim"] {
+        for subject in ["id-ada", "id-yva", "id-zoe"] {
             assert!(!log_in(mount, subject).await, "{subject} at {mount}");
         }
         assert!(log_in(mount, "id-bob").await);
     }
+    let link = format!("until you run `conclave user link {zoe} auth/MOUNT/NAME`");
+    assert_contains(&fixture.run(&format!("user enable {zoe}")).await, &link);
+}
 
-    // As in Vault, an entity that is only disabled blocks nothing. It may be from 0.4, so Conclave's own command marks it.
-    assert!(log_in("later", "id-yva").await);
-    assert_contains(&fixture.run("auth create jwt").await, "are blocked: ");
-    assert!(!log_in("jwt", "id-yva").await);
-    assert!(log_in("later", "id-yva").await);
+#[tokio::test]
+async fn someone_who_logged_in_during_a_migration_is_not_called_blocked() {
+    let fixture = Fixture::start().await;
+    let issuer = Issuer::set_up(&fixture).await;
+    for name in ["sam", "tom"] {
+        issuer.log_in(&fixture, name, &[]).await;
+        fixture
+            .run(&format!("user offboard {name}@example.org --yes"))
+            .await;
+    }
+    let creation = fixture.run("auth create jwt").await;
+    assert_contains(&creation, "can log in at auth/jwt/ as new people");
+    assert_contains(&creation, "tom@example.org (auth/oidc/)");
+    let tom = jwt_login(&fixture, &issuer, "jwt", "id-tom").await;
+    let offboard = format!("user offboard {}", entity_id(&tom.expect("a login")).await);
+    fixture.fail("auth delete oidc", 2, &offboard).await;
+    assert_contains(&fixture.run("sso delete --yes").await, &offboard);
+    let creation = fixture.run("auth create jwt --auth-mount next").await;
+    assert_contains(&creation, "are blocked: sam@example.org. ");
+    assert_contains(&creation, &offboard);
+
+    let policy = r#"
+        path "sys/auth" { capabilities = ["read"] }
+        path "identity/entity/*" { capabilities = ["list", "read"] }"#;
+    fixture.root.write_policy("reader", policy).await;
+    let token = fixture
+        .root
+        .post("auth/token/create", json!({"policies": ["reader"]}))
+        .await
+        .json();
+    let reader = fixture
+        .root
+        .with(token["auth"]["client_token"].as_str().expect("a token"));
+    let report = fixture
+        .task(&reader, "sso/block-offboarded", &json!({"auth_path": "next"}))
+        .await;
+    let report = report.expect(200).text();
+    assert_contains(&report, "that is unknown");
+    assert!(!report.contains("are blocked"), "{report}");
 }
 
 #[tokio::test]

@@ -46,10 +46,11 @@ fn add_setup_routes(routes: Routes) -> Routes {
         .route("tasks/sso/setup", Configure, task_with_address(sso::set_up))
         .route("tasks/sso/show", Info, task(sso::show))
         .route("tasks/sso/test", Info, task(sso::test))
+        .route("tasks/sso/block-offboarded", Info, task(sso::block_offboarded))
         .route(
-            "tasks/sso/block-offboarded",
-            Configure,
-            task(sso::block_offboarded),
+            "tasks/sso/offboarded-namesakes",
+            Info,
+            task(sso::offboarded_namesakes),
         )
         .route("tasks/sso/remove", Delete, task(sso::remove))
         .route("tasks/sso/ldap/setup", Configure, task(sso::ldap::set_up))

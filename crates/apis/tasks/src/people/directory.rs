@@ -41,8 +41,6 @@ pub(super) const PERSONAL_KINDS: [&str; 6] = ["cn", "email", "dns", "uri", "tail
 #[derive(Default)]
 pub(super) struct Account {
     pub person: Person,
-    /// Whether the entity has the mark that keeps them out of an auth method that replaces theirs.
-    pub is_offboarded: bool,
     /// The entity's ID, then those of merged entities and `duplicates`. Empty if there is no entity.
     pub entity_ids: Vec<String>,
     pub policies: Vec<String>,
@@ -63,7 +61,6 @@ pub(super) struct Account {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct EntityExtras {
-    offboarded: bool,
     verified_name: Option<String>,
     verified_email: Option<String>,
     certificate_principals: Vec<String>,
@@ -127,7 +124,6 @@ impl Account {
         };
         Ok(Self {
             person,
-            is_offboarded: extras.offboarded,
             entity_ids: [entity.id].into_iter().chain(entity.merged_entity_ids).collect(),
             policies: entity.policies,
             direct_group_ids: entity.direct_group_ids,
@@ -297,7 +293,7 @@ pub(super) fn is_behind_caller(inquiry: &Inquiry, principal: &str) -> bool {
 }
 
 /// The kind of provider that has a login's account, if its auth method was removed.
-pub(crate) fn removed_provider(login: &PersonLogin) -> Option<AuthKind> {
+pub(super) fn removed_provider(login: &PersonLogin) -> Option<AuthKind> {
     let provider = AuthKind::of_accessor(&login.accessor)?.account_provider();
     provider.filter(|_| login.mount.is_empty())
 }

@@ -5,7 +5,7 @@ use super::{
     administrators::{Cover, Departure},
     directory::{self, ALIAS_PATH, Account, FORMER_ENTITIES_KEY},
     inquiry::{AuthMount, Inquiry, text},
-    offboard, step,
+    step,
     tokens::{self, Holder},
 };
 use crate::{Api, TaskError, effective, permissions::Permissions, sso::ldap::check};
@@ -266,10 +266,7 @@ impl Linking {
         let holder = Holder::of_account(&self.account);
         tokens::sweep(api, &holder, steps).await?;
         let entity = api
-            .write(
-                ENTITY_PATH,
-                &offboard::disabling_body(person.is_disabled, self.account.is_offboarded),
-            )
+            .write(ENTITY_PATH, &json!({ "disabled": person.is_disabled }))
             .await?
             .data()?;
         steps.push(creation);

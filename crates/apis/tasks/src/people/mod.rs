@@ -46,9 +46,9 @@ mod users;
 pub(crate) use app_tokens::{revoke_all_app_tokens, revoke_app_tokens};
 pub use applications::{list_applications, show_application};
 pub use details::show;
-pub(crate) use directory::removed_provider;
 pub use directory::{find, list, list_disabled};
 pub use links::{link, unlink};
+pub(crate) use offboard::user_command;
 pub use offboard::{enable, offboard};
 pub use users::{add_user, remove_user, set_password};
 

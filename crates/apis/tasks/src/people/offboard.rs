@@ -24,8 +24,9 @@ use conclave_proto::{
         people::{CredentialKind, EnableRequest, OffboardRequest, OffboardResult, PersonResult},
     },
 };
+use conclave_types::shell::shell_word;
 use futures::FutureExt;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn offboard(api: Api, request: OffboardRequest) -> Running<OffboardResult> {
@@ -82,6 +83,13 @@ pub fn enable(api: Api, request: EnableRequest) -> Running<PersonResult> {
             result.map_err(|error| error.after(&report.steps))?;
             let warning = "They keep their groups and policies, and must log in again. Revoked credentials stay revoked.";
             report.warnings.push(warning.to_owned());
+            let logins = &account.person.logins;
+            if !logins.is_empty() && logins.iter().all(|login| login.mount.is_empty()) {
+                let command = user_command(api, &format!("link {} auth/MOUNT/NAME", account.person.id));
+                report.warnings.push(format!(
+                    "Their auth method is deleted, so their next login is a new person without that access until you run {command}."
+                ));
+            }
         }
         report.steps.extend(account.person.has_entity().then_some(enabling_step));
         Ok(PersonResult {
@@ -137,7 +145,9 @@ async fn lock_out(
 ) -> Result<usize, TaskError> {
     let api = &inquiry.api;
     account.ensure_entity(inquiry, false, steps).await?;
-    set_disabled(api, account, true).await?;
+    if !account.person.is_disabled {
+        set_disabled(api, account, true).await?;
+    }
     steps.push(disabling_step(account, true, false));
     // Of two runs that each counted on the other's person, at least the later one sees that here.
     if cover == Cover::Other
@@ -303,28 +313,19 @@ async fn is_valid_token(inquiry: &Inquiry, accessor: &str) -> bool {
 }
 
 async fn set_disabled(api: &Api, account: &Account, is_disabled: bool) -> Result<(), TaskError> {
-    let needs_mark = is_disabled && !account.is_offboarded && api.facts().has_version_15();
-    if is_disabled && account.person.is_disabled && !needs_mark {
-        return Ok(());
-    }
-    let path = account.entity_path();
-    let result = api
-        .write(&path, &disabling_body(is_disabled, needs_mark))
+    api.write(&account.entity_path(), &json!({ "disabled": is_disabled }))
         .await
-        .map(drop);
-    match result {
-        // A policy that allows only the parameter `disabled` must still lock them out.
-        Err(error) if needs_mark && error.code == ErrorCode::Denied => {
-            api.write(&path, &disabling_body(true, false)).await.map(drop)
-        }
-        result => result,
-    }
+        .map(drop)
 }
 
-pub(super) fn disabling_body(is_disabled: bool, is_offboarded: bool) -> Value {
-    match is_offboarded {
-        true => json!({ "disabled": is_disabled, "offboarded": true }),
-        false => json!({ "disabled": is_disabled }),
+/// A `conclave user` command for `api`'s namespace, in backticks.
+pub(crate) fn user_command(api: &Api, arguments: &str) -> String {
+    match api.namespace() {
+        "" => format!("`conclave user {arguments}`"),
+        namespace => format!(
+            "`conclave user {arguments} --namespace {}`",
+            shell_word(namespace)
+        ),
     }
 }
 
@@ -336,7 +337,7 @@ async fn set_duplicates_disabled(
     steps: &mut Vec<Step>,
 ) -> Result<(), TaskError> {
     for duplicate in &account.duplicates {
-        if !dry_run && (is_disabled || duplicate.person.is_disabled) {
+        if !dry_run && duplicate.person.is_disabled != is_disabled {
             set_disabled(api, duplicate, is_disabled).await?;
         }
         steps.push(disabling_step(duplicate, is_disabled, dry_run));

@@ -7,7 +7,7 @@ pub(crate) mod offboarded;
 mod settings;
 mod test_login;
 
-pub use offboarded::block_offboarded;
+pub use offboarded::{block_offboarded, offboarded_namesakes};
 pub use test_login::test;
 
 use crate::{
@@ -138,7 +138,7 @@ async fn write(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     let is_new = !mount.exists || plan.phase() == Some(Phase::Adding);
     let mut applied = administrators.apply(api, plan, stored, objects).await?;
     if is_new {
-        offboarded::lock_out(api, &mount, &mut applied.report)
+        offboarded::warn_of_new_method(api, &mount, &mut applied.report)
             .boxed()
             .await;
     }

@@ -39,9 +39,6 @@ pub struct Entity {
     pub policies: Vec<String>,
     /// The tokens of a disabled entity are denied everything.
     pub is_disabled: bool,
-    /// While it is disabled, its accounts cannot become new entities after their auth method is deleted.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_offboarded: bool,
     /// The IDs of the entities that were merged into this one.
     pub merged: Vec<String>,
     /// At most one per auth mount.
@@ -180,7 +177,7 @@ pub enum SharedKey<'a> {
         mount_accessor: &'a str,
         id: &'a str,
     },
-    /// The name of an offboarded person's account.
+    /// The name of a disabled entity's account.
     OffboardedName {
         provider: AuthKind,
         name: &'a str,

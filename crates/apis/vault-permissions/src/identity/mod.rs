@@ -5,7 +5,7 @@
 //! | `entity`, `group` | the stored records and their indexes |
 //! | `membership`, `group_age` | an entity's groups at a given time |
 //! | `login`, `provider_account` | find or create the entity for a login |
-//! | `offboarded` | recognizes an offboarded person's first login at an auth method that replaces theirs |
+//! | `offboarded` | recognizes a disabled entity's first login at an auth method that replaces theirs |
 //! | `verified_name` | the name by which a person is shown |
 //! | `search_keys` | finds the candidates of a search by whole names |
 //! | `token_entity` | a token's entity, for authorization |

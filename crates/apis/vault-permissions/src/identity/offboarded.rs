@@ -1,4 +1,4 @@
-//! Keeps an offboarded person from becoming a new person at an auth method that replaces theirs.
+//! Keeps an offboarded person, or any other disabled entity, from becoming a new person at an auth method that replaces theirs.
 //!
 //! Their entity keeps its aliases at deleted auth methods, and each first login is compared with those. The new method may have
 //! another provider, at which the name is a stranger's. So a match is only rejected, and never gets the entity.
@@ -8,9 +8,9 @@ use super::{
     login::LoginAlias,
 };
 use conclave_api::AppState;
+use conclave_cluster::apply::CLUSTER_SETTINGS;
 use conclave_proto::kinds::AuthKind;
 use conclave_service::{mounts::Namespace, operations::OperationError};
-use conclave_types::name::NamespacePath;
 use tokio::time::Instant;
 
 /// The kind of provider at which the accounts of this auth mount outlive it.
@@ -18,74 +18,85 @@ pub(super) fn provider_of(mount_accessor: &str) -> Option<AuthKind> {
     AuthKind::of_accessor(mount_accessor)?.account_provider()
 }
 
-/// The index keys of an account, whichever auth mount it uses.
-fn account_keys<'a>(mount_accessor: &str, name: &'a str, id: Option<&'a str>) -> Vec<SharedKey<'a>> {
-    let Some(provider) = provider_of(mount_accessor) else {
-        return Vec::new();
-    };
-    let mut keys = vec![SharedKey::OffboardedName { provider, name }];
-    keys.extend(id.map(|id| SharedKey::OffboardedProviderId { provider, id }));
-    keys
+/// What a login shares with a disabled entity's alias at a deleted auth method with the same kind of provider.
+pub enum FormerLogin {
+    /// The provider's ID, so it is the same account.
+    Account,
+    /// Only the name. An administrator admits a namesake by creating their alias.
+    Name,
 }
 
 impl Entity {
-    /// The index keys that one of its aliases has while it is offboarded.
+    /// The index keys that one of its aliases has while it is disabled.
     pub(super) fn offboarded_keys<'a>(&self, alias: &'a Alias) -> Vec<SharedKey<'a>> {
-        if !(self.is_disabled && self.is_offboarded) {
+        let Some(provider) = provider_of(&alias.mount_accessor).filter(|_| self.is_disabled) else {
             return Vec::new();
-        }
-        account_keys(&alias.mount_accessor, &alias.name, alias.known_provider_id())
+        };
+        let (name, id) = (alias.name.as_str(), alias.known_provider_id());
+        let mut keys = vec![SharedKey::OffboardedName { provider, name }];
+        keys.extend(id.map(|id| SharedKey::OffboardedProviderId { provider, id }));
+        keys
     }
 }
 
-/// Whether a login would create an entity, and has the name or ID that an offboarded person had at a deleted auth method with the
-/// same kind of provider. It reads this node's applied state, so the caller must have taken a read barrier.
-pub async fn is_former_login(
+/// Compares an account's first login at a mount with the former logins of disabled entities, from state machine version 15. It
+/// reads this node's applied state, so the caller must have taken a read barrier.
+pub async fn find_former_login(
     app: &AppState,
     namespace: &Namespace,
     login: &LoginAlias<'_>,
     deadline: Instant,
+) -> Result<Option<FormerLogin>, OperationError> {
+    let (home, mount_accessor, name) = (&namespace.home, login.mount_accessor, login.name);
+    let is_upgraded = app.cluster.state_machine_version() >= CLUSTER_SETTINGS;
+    let Some(provider) = provider_of(mount_accessor).filter(|_| is_upgraded) else {
+        return Ok(None);
+    };
+    let namesake = find(app, home, login.key(), deadline).await?;
+    let alias = namesake.as_ref().and_then(|entity| entity.alias(mount_accessor));
+    let mut has_alias = alias.is_some();
+    if let Some(id) = login.account.id.as_deref() {
+        let (stored_id, key) = (
+            alias.and_then(Alias::known_provider_id),
+            EntityKey::ProviderId { mount_accessor, id },
+        );
+        if stored_id == Some(id) || find(app, home, key, deadline).await?.is_some() {
+            return Ok(None);
+        }
+        has_alias &= stored_id.is_none();
+        // An alias without an ID may be meant for a namesake, so it does not admit this account. A disabled entity's denies it anyway.
+        let is_denied = has_alias && namesake.as_ref().is_some_and(|entity| entity.is_disabled);
+        let key = SharedKey::OffboardedProviderId { provider, id };
+        if !is_denied && is_at_deleted_mount(app, namespace, key, deadline).await? {
+            return Ok(Some(FormerLogin::Account));
+        }
+    }
+    let key = SharedKey::OffboardedName { provider, name };
+    let is_blocked = !has_alias && is_at_deleted_mount(app, namespace, key, deadline).await?;
+    Ok(is_blocked.then_some(FormerLogin::Name))
+}
+
+/// Whether a disabled entity's alias at a deleted auth method has this key.
+async fn is_at_deleted_mount(
+    app: &AppState,
+    namespace: &Namespace,
+    key: SharedKey<'_>,
+    deadline: Instant,
 ) -> Result<bool, OperationError> {
     let home = &namespace.home;
-    let keys = account_keys(login.mount_accessor, login.name, login.account.id.as_deref());
-    if keys.is_empty() || has_entity(app, home, login, deadline).await? {
-        return Ok(false);
-    }
     let mounts = app.mounts.by_accessor(namespace, deadline).await?;
-    for key in keys {
-        for entity_id in ids_with_key(app, home, key, usize::MAX).await? {
-            let Some(entity) = find(app, home, EntityKey::Id(&entity_id), deadline).await? else {
-                continue;
-            };
-            for alias in &entity.aliases {
-                let alias_keys = entity.offboarded_keys(alias);
-                if !mounts.contains_key(&alias.mount_accessor)
-                    && alias_keys.iter().any(|alias_key| alias_key.text() == key.text())
-                {
-                    return Ok(true);
-                }
+    for entity_id in ids_with_key(app, home, key, usize::MAX).await? {
+        let Some(entity) = find(app, home, EntityKey::Id(&entity_id), deadline).await? else {
+            continue;
+        };
+        for alias in &entity.aliases {
+            let alias_keys = entity.offboarded_keys(alias);
+            if !mounts.contains_key(&alias.mount_accessor)
+                && alias_keys.iter().any(|alias_key| alias_key.text() == key.text())
+            {
+                return Ok(true);
             }
         }
     }
     Ok(false)
-}
-
-/// Whether the account has an alias at the login's mount. An administrator admits a namesake by creating one.
-async fn has_entity(
-    app: &AppState,
-    home: &NamespacePath,
-    login: &LoginAlias<'_>,
-    deadline: Instant,
-) -> Result<bool, OperationError> {
-    let mount_accessor = login.mount_accessor;
-    let namesake = find(app, home, login.key(), deadline).await?;
-    let Some(id) = login.account.id.as_deref() else {
-        return Ok(namesake.is_some());
-    };
-    let alias = namesake.as_ref().and_then(|entity| entity.alias(mount_accessor));
-    if alias.is_some_and(|alias| alias.known_provider_id().is_none_or(|stored_id| stored_id == id)) {
-        return Ok(true);
-    }
-    let key = EntityKey::ProviderId { mount_accessor, id };
-    Ok(find(app, home, key, deadline).await?.is_some())
 }

@@ -63,11 +63,6 @@ fn request_fields() -> Vec<Field> {
     let mut fields = vec![
         field("id", Kind::Text, "The ID of the entity to update."),
         field("name", Kind::Text, "Its name, unique in the namespace."),
-        field(
-            "offboarded",
-            Kind::Flag,
-            "Whether a disabled entity's accounts are also denied at an auth method that replaces theirs. Enabling it clears this.",
-        ),
     ];
     fields.extend(SETTINGS.fields());
     fields
@@ -251,8 +246,7 @@ async fn upsert(
 ) -> Result<Option<Entity>, VaultError> {
     let mut requested = Entity::default();
     SETTINGS.update(&mut requested, fields)?;
-    let is_offboarded = fields.flag("offboarded")?;
-    if !requested.certificate_principals.is_empty() || is_offboarded == Some(true) {
+    if !requested.certificate_principals.is_empty() {
         call.require_version(CLUSTER_SETTINGS).await?;
     }
     let change = |draft: &mut Draft<'_>| {
@@ -286,7 +280,6 @@ async fn upsert(
         SETTINGS
             .update(&mut entity, fields)
             .map_err(into_operation_error)?;
-        entity.is_offboarded = entity.is_disabled && is_offboarded.unwrap_or(entity.is_offboarded);
         validation::check_new_certificates(call, before.as_deref(), &entity)?;
         for principal in &requested.certificate_principals {
             let owner = find_in_draft(draft, call.namespace_path(), EntityKey::Certificate(principal))?;

@@ -115,10 +115,6 @@ impl MountPaths {
         let additions = [
             ("verified_name", json!(verified_name)),
             ("verified_email", json!(entity.verified_email())),
-            (
-                "offboarded",
-                json!((entity.is_disabled && entity.is_offboarded).then_some(true)),
-            ),
             ("stale_group_ids", json!(ids(&memberships.stale))),
             ("memberships", json!(dated_memberships)),
         ];

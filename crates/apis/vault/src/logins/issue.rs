@@ -5,7 +5,10 @@ use crate::{
     address::MountAddress,
     envelope,
     errors::{VaultError, invalid},
-    identity::{self, ConfirmationLimits, GroupMaxAge, LoginAlias},
+    identity::{
+        self, ConfirmationLimits, GroupMaxAge, LoginAlias,
+        offboarded::{FormerLogin, find_former_login},
+    },
     import_blocks,
     token_namespace::{namespace_for_audit, token_names},
     tokens::{Auth, MountTtls, TtlSettings, cleaned_policies, current_mount, identity_policies},
@@ -192,12 +195,17 @@ async fn login_entity(
         limits,
     };
     // `current_mount` has taken the read barrier.
-    if identity::offboarded::is_former_login(app, &address.namespace, &login_alias, deadline).await? {
+    if let Some(former_login) = find_former_login(app, &address.namespace, &login_alias, deadline).await? {
         let name = &auth_result.alias;
-        let error = VaultError::Forbidden(format!(
-            "permission denied: an offboarded person had this account or name at a deleted auth method. If you are someone \
-             else, ask an administrator to create an entity alias with the name {name:?} and the mount accessor {mount_accessor}"
-        ));
+        let error = VaultError::Forbidden(match former_login {
+            FormerLogin::Account => {
+                "permission denied: a disabled entity had this account at a deleted auth method".to_owned()
+            }
+            FormerLogin::Name => format!(
+                "permission denied: a disabled entity had this name at a deleted auth method. If you are someone else, ask an \
+                 administrator to create an entity alias with the name {name:?} and the mount accessor {mount_accessor}"
+            ),
+        });
         return Err(reject_login(app, caller, address, name, error).await);
     }
     let (newcomer, home) = (without_preconditions(caller), address.namespace_path());

@@ -7,7 +7,7 @@
 //! | `links` | `user link` and `unlink` |
 //! | `names` | finds the userpass user that a name means |
 //! | `offboard` | `user offboard` |
-//! | `offboarded` | names the offboarded people of an auth method before its deletion, and blocks them at a new one |
+//! | `offboarded` | names the offboarded people of an auth method before its deletion, and at a new one |
 //! | `roles` | the live view of applications, for `conclave app` |
 //! | `views` | the list and details of people |
 

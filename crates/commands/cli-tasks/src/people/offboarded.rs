@@ -1,14 +1,15 @@
-//! Names the offboarded people of an auth method before its deletion, and blocks their login names at a new one.
+//! Names the offboarded people of an auth method before its deletion, and at a new one.
 
 use crate::report::query;
 use conclave_cli_connection::vault::VaultSession;
+use conclave_cli_io::CliError;
 use conclave_proto::tasks::{
     TaskReport,
     people::{Person, SearchPage, SearchRequest},
     sso::BlockOffboardedRequest,
 };
 
-/// The sentence for the confirmation. `mount` is a path such as `auth/github/`. `None` if no offboarded person has a login there.
+/// The text for the confirmation. `mount` is a path such as `auth/github/`. `None` if no offboarded person has a login there.
 pub async fn offboarded_warning(session: &VaultSession, mount: &str) -> Option<String> {
     let (mut request, mut names, mut is_complete) = (SearchRequest::default(), Vec::new(), true);
     let mut route = "people/disabled";
@@ -33,24 +34,37 @@ pub async fn offboarded_warning(session: &VaultSession, mount: &str) -> Option<S
             break;
         }
     }
+    let has_people = !names.is_empty();
     if !is_complete {
         names.push("not everyone could be listed".to_owned());
     }
-    (!names.is_empty()).then(|| {
-        format!(
-            "An auth method that replaces {mount} may let offboarded people in again ({}), so disable their accounts at \
-             the provider.",
-            names.join(", ")
-        )
-    })
+    if names.is_empty() {
+        return None;
+    }
+    let mut sentences = vec![format!(
+        "An auth method that replaces {mount} may let offboarded people in again ({}), so disable their accounts at \
+         the provider",
+        names.join(", ")
+    )];
+    if has_people {
+        match report_on(session, "sso/offboarded-namesakes", mount).await {
+            Ok(report) => sentences.extend(report.warnings),
+            Err(_) => sentences.push("It is unknown whether they have logged in as someone new".to_owned()),
+        }
+    }
+    Some(format!("{}.", sentences.join(". ")))
 }
 
-/// Blocks their former login names at a new auth method, such as `auth/github/`. That exists by then, so a failure is a warning.
-pub async fn block_offboarded(session: &VaultSession, mount: &str) {
+async fn report_on(session: &VaultSession, route: &str, mount: &str) -> Result<TaskReport, CliError> {
     let request = BlockOffboardedRequest {
         auth_path: mount.strip_prefix("auth/").unwrap_or(mount).to_owned(),
     };
-    match query::<TaskReport>(session, "sso/block-offboarded", &request).await {
+    query(session, route, &request).await
+}
+
+/// Reports who is blocked at a new auth method, such as `auth/github/`. That exists by then, so a failure is a warning.
+pub async fn block_offboarded(session: &VaultSession, mount: &str) {
+    match report_on(session, "sso/block-offboarded", mount).await {
         Ok(report) => {
             for warning in &report.warnings {
                 session.warn(warning);

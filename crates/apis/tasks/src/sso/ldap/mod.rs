@@ -100,7 +100,7 @@ async fn write(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, T
     let applied = administrators.apply(api, plan, settings, objects).await?;
     let (mut report, mut settings, status) = (applied.report, applied.settings, applied.status);
     if is_new {
-        super::offboarded::lock_out(api, &mount, &mut report)
+        super::offboarded::warn_of_new_method(api, &mount, &mut report)
             .boxed()
             .await;
     }
