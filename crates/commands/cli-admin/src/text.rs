@@ -8,7 +8,6 @@ use conclave_cli_io::{
     units,
 };
 use conclave_files::text;
-use conclave_types::shell::shell_word;
 use std::{
     io::{self, IsTerminal, Read},
     path::Path,
@@ -143,12 +142,9 @@ pub(crate) fn if_it_existed(is_known: bool) -> &'static str {
     if is_known { "" } else { ", if it existed" }
 }
 
-/// The `--namespace` option after a space, for a suggested command. Nothing for the root namespace.
+/// The `--namespace` option after a space, for a suggested command in the session's namespace.
 pub fn namespace_option(session: &VaultSession) -> String {
-    let namespace = session.namespace();
-    namespace
-        .map(|path| format!(" --namespace {}", shell_word(path)))
-        .unwrap_or_default()
+    session.namespace_option(session.namespace())
 }
 
 #[cfg(test)]

@@ -75,14 +75,9 @@ pub(crate) async fn list_all<T: DeserializeOwned>(
 
 /// A command for a message to suggest, in the session's namespace.
 pub(crate) fn command_line(session: &VaultSession, words: &[&str]) -> String {
-    let mut words = [&["conclave"], words].concat();
-    words.extend(
-        session
-            .namespace()
-            .into_iter()
-            .flat_map(|path| ["--namespace", path]),
-    );
-    words.into_iter().map(shell_word).collect::<Vec<_>>().join(" ")
+    let words: Vec<_> = words.iter().copied().map(shell_word).collect();
+    let option = session.namespace_option(session.namespace());
+    format!("conclave {}{option}", words.join(" "))
 }
 
 pub(crate) fn print_removal(report: &TaskReport, name: &str, format: Format) -> Result<(), CliError> {

@@ -19,7 +19,7 @@ use super::{
 use bytes::Bytes;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_client::{Client, KeyedAnswer, KeyedClient, Repetition, store::Location};
-use conclave_types::plaintext;
+use conclave_types::{plaintext, shell::shell_word};
 use conclave_vault_client::{NAMESPACE_HEADER, Reason, is_segment, objects::Keys};
 use futures::FutureExt;
 use reqwest::Method;
@@ -99,6 +99,8 @@ pub struct VaultSession {
     client: Client,
     source: CredentialSource,
     namespace: Option<String>,
+    /// The namespace of a command without `--namespace`.
+    default_namespace: Option<String>,
     /// `None` if `client` has a token, or the session is to present none.
     temporary_token: Option<TemporaryToken>,
     format: Format,
@@ -135,8 +137,10 @@ impl VaultSession {
 
     /// A session that presents no token, for the routes that need none.
     pub fn without_token(scope: &NamespaceArgs, format: Format) -> Result<Self, CliError> {
+        let connection = scope.connection.resolve()?;
         Ok(Self {
-            client: scope.connection.settings()?.client()?,
+            default_namespace: Location::new(connection.namespace.as_deref(), None).namespace,
+            client: connection.settings.client()?,
             source: CredentialSource::None,
             namespace: scope.namespace()?,
             temporary_token: None,
@@ -149,6 +153,7 @@ impl VaultSession {
         Ok(Self {
             client: connection.client()?,
             namespace: scope.namespace()?,
+            default_namespace: Location::new(connection.namespace.as_deref(), None).namespace,
             temporary_token: connection
                 .token
                 .is_none()
@@ -167,6 +172,15 @@ impl VaultSession {
     /// The selected namespace, without slashes around it. `None` is the root namespace.
     pub fn namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
+    }
+
+    /// The `--namespace` option after a space, for a suggested command that must act in `namespace`. The root namespace,
+    /// `None`, needs it only if the context selects another.
+    pub fn namespace_option(&self, namespace: Option<&str>) -> String {
+        match namespace {
+            None if self.default_namespace.is_none() => String::new(),
+            _ => format!(" --namespace {}", shell_word(namespace.unwrap_or("root"))),
+        }
     }
 
     /// The client with the command's own credential, for the native routes that accept any.

@@ -6,20 +6,13 @@ use super::{
 };
 use conclave_cli_connection::vault::{VaultRequest, VaultSession};
 use conclave_proto::import_blocks::{ImportBlock, ImportBlockList, ROUTE};
-use conclave_types::shell::shell_word;
 
 const NAMED_MAX: usize = 10;
 
 pub(super) async fn check(session: &VaultSession, namespace: &str) -> Vec<Finding> {
     let child = Some(namespace).filter(|path| !path.is_empty());
-    let (place, option) = child
-        .map(|path| {
-            (
-                format!(" in {path}"),
-                format!(" --namespace {}", shell_word(path)),
-            )
-        })
-        .unwrap_or_default();
+    let place = child.map(|path| format!(" in {path}")).unwrap_or_default();
+    let option = session.namespace_option(child);
     let request = VaultRequest::read(ROUTE).in_child_namespace(child);
     let blocks = match session.find::<ImportBlockList>(request).await {
         Ok(list) => list.unwrap_or_default().blocks,

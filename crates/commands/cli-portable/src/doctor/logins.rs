@@ -128,9 +128,7 @@ async fn check_group_ages(session: &VaultSession, namespace: &str) -> Vec<Findin
         Ok(table) => table.unwrap_or_default(),
         Err(error) => return vec![unknown(Check::Logins, &full_path(namespace, "sys/auth"), &error)],
     };
-    let option = child
-        .map(|path| format!(" --namespace {}", shell_word(path)))
-        .unwrap_or_default();
+    let option = session.namespace_option(child);
     let mut findings = Vec::new();
     for (path, mount) in table.as_object().into_iter().flatten() {
         if mount["type"].as_str().is_some_and(has_provider_users)

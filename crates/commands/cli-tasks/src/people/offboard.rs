@@ -191,14 +191,11 @@ fn credential_sections(session: &VaultSession, result: &OffboardResult) -> Vec<S
         sections.push(format!("{heading}\n{}", credential_table(&result.revoked)));
     }
     if !result.created.is_empty() {
-        let namespace = session
-            .namespace()
-            .map(|path| format!(" --namespace {}", shell_word(path)));
         sections.push(format!(
             "Created by them, and still valid:\n{}\nTo revoke one: conclave user offboard {}{} --revoke ID",
             credential_table(&result.created),
             shell_word(&result.person.id),
-            namespace.unwrap_or_default()
+            session.namespace_option(session.namespace())
         ));
     }
     sections

@@ -80,11 +80,10 @@ impl Deletion {
             .iter()
             .any(|mount| mount.path == mount_path && mount.namespace == namespace.unwrap_or_default())
         {
-            let scope = namespace.map(|path| format!(" --namespace {}", shell_word(path)));
             return Err(CliError::Invalid(format!(
                 "the setup is deleted, but {mount_path} and its tokens remain; `conclave auth delete {}{}` deletes them, with any other roles or mappings",
                 shell_word(path),
-                scope.unwrap_or_default()
+                session.namespace_option(namespace)
             )));
         }
         Ok(())
