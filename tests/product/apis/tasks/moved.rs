@@ -269,3 +269,84 @@ async fn deleting_a_team_is_advised_only_if_its_mount_is_known_to_be_deleted() {
     assert_contains(&output, "It is unknown what happened to the mount of moved/x/");
     assert_contains(&fixture.run("team show gone").await, "conclave team delete gone");
 }
+
+#[tokio::test]
+async fn printed_commands_name_the_root_namespace_if_the_context_selects_another() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "gone").await;
+    fixture.run("team create y --mount gone --read x/").await;
+    fixture.root.delete("sys/mounts/gone").await.expect(204);
+    fixture.run("namespace create eu").await;
+    let show = "team show y --namespace root";
+    assert_contains(&fixture.run(show).await, "conclave team delete y\n");
+    let (address, ca) = (fixture.cluster.api(0), fixture.cluster.layout().ca_certificate());
+    let mut create = fixture.command(&fixture.root, "context create k --namespace eu");
+    create.arg("--addresses").arg(address).arg("--ca").arg(ca);
+    let output = create.output().await.expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    let mut command = fixture.command(&fixture.root, show);
+    let output = command
+        .env("CONCLAVE_CONTEXT", "k")
+        .output()
+        .await
+        .expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_contains(
+        &String::from_utf8_lossy(&output.stdout),
+        "conclave team delete y --namespace root\n",
+    );
+}
+
+#[tokio::test]
+async fn an_update_with_options_does_not_accept_a_replaced_mount() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "d").await;
+    fixture.run("team create a --write d//p/").await;
+    fixture.run("app create a --write d//p/ --approle").await;
+    let person = json!({"name": "ann"});
+    fixture.root.post("identity/entity", person).await.expect(200);
+    fixture.run("team update a --user ann").await;
+    remount(&fixture, "d", "d2").await;
+    create_kv(&fixture, "d").await;
+    let check = fixture.command(&fixture.root, "app check a").output().await;
+    let check = check.expect("it runs");
+    assert!(!check.status.success(), "{check:?}");
+    assert_contains(
+        &String::from_utf8_lossy(&check.stdout),
+        "now applies to a different mount",
+    );
+    for (noun, unchanged) in [("team", "--user ann"), ("app", "--approle")] {
+        // The first changes the level, and the others change nothing.
+        for options in [
+            "--read d//p/",
+            "--read d//p/",
+            "--revoke z/ --if-exists",
+            unchanged,
+        ] {
+            let output = fixture.run(&format!("{noun} update a {options}")).await;
+            assert_contains(&output, "`show` says how to continue");
+            assert_contains(&fixture.run(&format!("{noun} list")).await, "  incomplete");
+        }
+        fixture.run(&format!("{noun} update a")).await;
+        assert_contains(&fixture.run(&format!("{noun} list")).await, "  complete");
+    }
+    fixture.run("app check a").await;
+}
+
+#[tokio::test]
+async fn a_new_mount_above_or_below_the_old_path_is_reported() {
+    let fixture = Fixture::start().await;
+    for (name, old, new) in [("a", "i", "i/prod"), ("b", "h/kv", "h")] {
+        let path = format!("sys/mounts/{old}");
+        fixture.root.post(&path, json!({"type": "kv"})).await.expect(204);
+        fixture
+            .run(&format!("team create {name} --mount {old} --read /"))
+            .await;
+        remount(&fixture, old, name).await;
+        create_kv(&fixture, new).await;
+        assert_contains(
+            &fixture.run(&format!("team show {name}")).await,
+            &format!("now applies to a different mount, {new}/"),
+        );
+    }
+}

@@ -37,10 +37,18 @@ type Need = (String, &'static str);
 
 pub async fn check(api: Api, request: CheckRequest) -> Result<AppCheck, TaskError> {
     let setup = SetupName::new(SetupKind::App, &request.name)?;
-    let (settings, _) = status::settings::<AppSettings>(&api, &setup).await?;
+    let (settings, policy) = status::settings::<AppSettings>(&api, &setup).await?;
     let (settings, mut permissions) = (validate_stored(settings)?, Permissions::default());
     let mounts = KvMounts::find(&api, &mut permissions, &settings.access, &settings.grants).await?;
     permissions.check(&api).await?;
+    if let Some(record) = &policy.record
+        && let Some(path) = mounts.first_replaced(&settings.access, &settings.grants, record)
+    {
+        let summary = format!(
+            "The access in {path}/ now applies to a different mount; `app show` says how to continue."
+        );
+        return Ok(failure(CheckMethod::Policies, summary));
+    }
     let (name, path) = (&request.name, role_path(&request.name, &settings));
     let mut needs = other_needs(&settings, &mounts);
     // An empty directory with the name of a secret was probably meant as that secret. A change checks its new prefixes itself.

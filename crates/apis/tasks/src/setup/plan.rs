@@ -200,11 +200,11 @@ impl Plan {
                 && self
                     .record()
                     .is_some_and(|record| record.settings == changes.settings);
-            let accepts_mounts =
+            let changes_nothing =
                 is_repetition && self.phase() == Some(Phase::Complete) && !self.removal.takes_away;
             changes.accessors = self
                 .accessors
-                .to_record(accepts_mounts, &mut self.report.warnings);
+                .to_record(changes_nothing, &mut self.report.warnings);
             if !changes.is_empty(&self) {
                 self.permissions.require(&self.setup.policy_path(), &["update"]);
             }

@@ -140,6 +140,16 @@ impl Setup<'_> {
                 ));
             }
             let accessor = access.accessor.as_ref();
+            // An `update` cannot accept these, because the access names another path.
+            let nested_mount = mounts_by_path
+                .iter()
+                .find(|(path, mount)| access.is_nested_with(path) && Some(&mount.accessor) != accessor);
+            if let Some((path, _)) = nested_mount {
+                facts.insert(format!(
+                    "Any rule for {} now applies to a different mount, {path}, where their paths overlap.",
+                    access.path
+                ));
+            }
             let destination = mounts_by_path
                 .iter()
                 .find(|(_, mount)| Some(&mount.accessor) == accessor)
@@ -240,6 +250,12 @@ impl LostAccess {
             Some(entry) => entry.mount == mount,
             None => self.path.starts_with(mount),
         }
+    }
+
+    /// Whether `mount` is above or below the mount that it names.
+    fn is_nested_with(&self, mount: &str) -> bool {
+        let own_mount = self.entry.as_ref().map(|entry| entry.mount.as_str());
+        own_mount.is_some_and(|own| own != mount && (own.starts_with(mount) || mount.starts_with(own)))
     }
 
     /// Its path below the mount in which it was granted.

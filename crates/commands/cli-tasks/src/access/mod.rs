@@ -25,7 +25,7 @@ use conclave_proto::{
 };
 
 // No doc comment: clap would make it the description of a command.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default, PartialEq)]
 pub(crate) struct AccessArgs {
     /// Allow listing and reading the secrets in this directory and below it; "/" is the whole mount, and MOUNT//PREFIX is in
     /// another mount. Can be repeated
@@ -59,7 +59,7 @@ pub(crate) struct AccessArgs {
     mount: Option<String>,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default, PartialEq)]
 pub(crate) struct AccessChange {
     #[command(flatten)]
     grants: AccessArgs,
@@ -301,6 +301,20 @@ impl AccessChange {
         grants.extend(secrets.into_iter().map(Grant::secret).chain(new_grants));
         let has_grants = !(grants.is_empty() && old_grants.is_empty());
         Ok(([prefixes, new_entries].concat(), has_grants.then_some(grants)))
+    }
+
+    /// The `grants` to send, given those from [`Self::apply`]. A node accepts replaced mounts only in a request without
+    /// them, so they are sent exactly if the command has options.
+    pub(crate) fn grants_to_send(
+        &self,
+        names: &PrefixNames,
+        grants: Option<Vec<Grant>>,
+        has_other_options: bool,
+    ) -> Option<Vec<Grant>> {
+        match names.is_old_node {
+            true => grants,
+            false => (has_other_options || *self != Self::default()).then(|| grants.unwrap_or_default()),
+        }
     }
 
     /// The entry that a `--revoke` names. Vault's path is not accepted: it is also a valid prefix, so repeating

@@ -269,7 +269,7 @@ impl AppChange {
     async fn run(&self, session: &VaultSession, on_absent: OnAbsent, format: Format) -> Result<(), CliError> {
         let name = roles::require_app_name(session, &self.options.name).await?;
         let (app, names) = (find(session, name).await?.app, PrefixNames::of(session).await);
-        let access = self.access.apply(
+        let (access, grants) = self.access.apply(
             session,
             &names,
             &app.settings.access,
@@ -289,6 +289,8 @@ impl AppChange {
         for warning in login::lost_bindings(old_login, &login) {
             format.warn(&warning);
         }
+        let names_login = self.own_entity || *login_options != LoginArgs::default();
+        let access = (access, self.access.grants_to_send(&names, grants, names_login));
         self.options
             .write(session, &names, access, login, Some((self, &app)), format)
             .await

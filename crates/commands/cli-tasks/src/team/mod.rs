@@ -229,6 +229,11 @@ impl TeamChange {
             || grants
                 .as_ref()
                 .is_some_and(|grants| old.grants.iter().any(|grant| !grants.contains(grant)));
+        let names_members = !self.departures.is_empty()
+            || !options.user.is_empty()
+            || !options.sso_group.is_empty()
+            || options.sso_path.is_some();
+        let grants = self.access.grants_to_send(&names, grants, names_members);
         (request.access, request.grants, request.remove_members) = (access, grants, removed_ids);
         request.repeats_removal = team.status.state == SetupState::Edited
             && team

@@ -147,6 +147,7 @@ pub(crate) async fn resolve(
     if api.facts().has_version_15() {
         let old_targets = mounts.targets(old_access, old_grants);
         plan.accessors = Accessors::new(mounts.targets(&access, &grants), old_targets, plan.record());
+        plan.accessors.has_options = requested_grants.is_some();
     }
     Ok((access, grants, mounts))
 }
