@@ -92,7 +92,13 @@ impl Timelines {
         };
         let mut selected = match Events::read(api, query, change).await {
             // History knows only present paths, but a mount or namespace may have had this one at that time.
-            Err(error) if error.code == ErrorCode::NotFound => {
+            Err(mut error) if error.code == ErrorCode::NotFound => {
+                if request.secrets.is_some() {
+                    error.message.push_str(
+                        "; the mount may have been moved or deleted, and a namespace may have its path now. `conclave \
+                         history --kind mount` shows what happened to it",
+                    );
+                }
                 return match check_location(api, request, report).await {
                     Ok(false) => Ok(Self::default()),
                     _ => Err(error),

@@ -413,6 +413,23 @@ async fn the_printed_command_brings_a_mount_back_to_an_empty_path() {
 }
 
 #[tokio::test]
+async fn an_undo_names_the_likely_cause_if_a_namespace_hides_a_former_mount() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed("mount create d/kv");
+    put(&admin, "d/kv//db", "one");
+    put(&admin, "app/db", "one");
+    let time = start_of_last_change(&admin);
+    admin.succeed("mount move d/kv away --yes");
+    admin.succeed("namespace create d");
+    admin.expect(
+        &format!("undo --to {time} --namespace root --mount d/kv --yes"),
+        3,
+        &["no KV mount", "`conclave history --kind mount`"],
+    );
+}
+
+#[tokio::test]
 async fn the_printed_commands_free_a_path_of_other_kinds_of_objects() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
