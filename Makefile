@@ -131,7 +131,7 @@ release-check:
 	@scripts/release-check $(STEPS)
 
 stress: deps
-	@CONCLAVE_STRESS_SECONDS=$(or $(STRESS_SECONDS),60) scripts/test --test product --test faults stress:: guessing::
+	@CONCLAVE_STRESS_SECONDS=$(or $(STRESS_SECONDS),60) scripts/test --test product --test faults stress:: enrolment::keys_and_devices_survive_faults
 	@scripts/test --test databases -- --ignored leases::
 
 # The names of `#[ignore]`d tests, by the target that runs them.
