@@ -231,6 +231,33 @@ async fn an_offboarded_account_stays_out_of_a_new_method_under_any_name() {
 }
 
 #[tokio::test]
+async fn a_link_admits_an_account_whose_former_entity_is_disabled() {
+    let fixture = Fixture::start(1).await;
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        let (auth, _) = fixture.session(TOKEN).await;
+        ids.push(auth["entity_id"].as_str().unwrap().to_owned());
+        fixture.root.delete("sys/auth/github").await.expect(204);
+        fixture.enable("github").await;
+    }
+    let path = format!("identity/entity/id/{}", ids[0]);
+    fixture
+        .root
+        .post(&path, json!({"disabled": true}))
+        .await
+        .expect(204);
+    assert_error(
+        fixture.log_in(TOKEN).await,
+        403,
+        "a disabled entity had this account",
+    );
+    fixture
+        .cluster
+        .succeed(&["user", "link", &ids[1], "auth/github/Octocat", "--yes"]);
+    assert_eq!(fixture.session(TOKEN).await.0["entity_id"], ids[1]);
+}
+
+#[tokio::test]
 async fn a_strangers_alias_does_not_admit_the_offboarded_account() {
     let fixture = Fixture::start(1).await;
     let (auth, _) = fixture.session(TOKEN).await;

@@ -149,8 +149,8 @@ async fn describe_blocks(api: &Api, mount: &AuthMount, warnings: &mut Vec<String
     let blocked_names = check_namesakes(api, &blocked_people, new_path, warnings).await;
     if !blocked_names.is_empty() {
         warnings.push(format!(
-            "the former logins of these offboarded people are blocked: {}. A provider may give them a new name and ID, so \
-             disable their accounts there",
+            "at {own_mount}, the former logins of these offboarded people are blocked: {}. They may still log in under \
+             another name, here or at another auth method, so disable their accounts at the provider",
             blocked_names.join(", ")
         ));
     }

@@ -64,10 +64,16 @@ pub async fn find_former_login(
             return Ok(None);
         }
         has_alias &= stored_id.is_none();
-        // An alias without an ID may be meant for a namesake, so it does not admit this account. A disabled entity's denies it anyway.
-        let is_denied = has_alias && namesake.as_ref().is_some_and(|entity| entity.is_disabled);
+        // An alias without an ID may be meant for a namesake, so it decides only if its entity is disabled or had this account.
+        let is_same_account = |alias: &Alias| {
+            provider_of(&alias.mount_accessor) == Some(provider) && alias.known_provider_id() == Some(id)
+        };
+        let is_decided = has_alias
+            && namesake
+                .as_ref()
+                .is_some_and(|entity| entity.is_disabled || entity.aliases.iter().any(is_same_account));
         let key = SharedKey::OffboardedProviderId { provider, id };
-        if !is_denied && is_at_deleted_mount(app, namespace, key, deadline).await? {
+        if !is_decided && is_at_deleted_mount(app, namespace, key, deadline).await? {
             return Ok(Some(FormerLogin::Account));
         }
     }
