@@ -321,10 +321,12 @@ async fn an_update_with_options_does_not_accept_a_replaced_mount() {
             "--read d//p/",
             "--read d//p/",
             "--revoke z/ --if-exists",
+            "--if-exists",
             unchanged,
         ] {
             let output = fixture.run(&format!("{noun} update a {options}")).await;
             assert_contains(&output, "`show` says how to continue");
+            assert!(!output.contains("Check passed"), "{output}");
             assert_contains(&fixture.run(&format!("{noun} list")).await, "  incomplete");
         }
         fixture.run(&format!("{noun} update a")).await;

@@ -32,7 +32,7 @@ use crate::{
     },
 };
 use conclave_proto::tasks::{
-    Access, Grant, ListPage, ListRequest, RemoveRequest, TaskReport,
+    Access, Grant, ListPage, ListRequest, RemoveRequest, SetupState, TaskReport,
     apps::{App, AppDetails, AppLogin, AppRequest, AppResult, AppSettings, ShowAppRequest},
 };
 use futures::FutureExt;
@@ -224,7 +224,8 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
     }
     // Nothing may fail from here on, or the secret ID would be lost.
     let mut check = None;
-    if has_role && !report.dry_run {
+    // The check would pass with a replaced mount, of which the report warns.
+    if has_role && !report.dry_run && app.status.state != SetupState::Incomplete {
         let credential = secret_id.as_ref().map(|new| &new.secret_id);
         match check::run(api, &app.name, &app.settings, &kv_mounts, credential).await {
             Ok(result) => check = Some(result),

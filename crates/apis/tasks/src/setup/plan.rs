@@ -227,6 +227,8 @@ impl Plan {
             }
             let state = if changes.keeps_edits() {
                 SetupState::Edited
+            } else if self.accessors.has_replaced(&changes.accessors) {
+                SetupState::Incomplete
             } else {
                 SetupState::Complete
             };

@@ -289,8 +289,15 @@ impl AppChange {
         for warning in login::lost_bindings(old_login, &login) {
             format.warn(&warning);
         }
-        let names_login = self.own_entity || *login_options != LoginArgs::default();
-        let access = (access, self.access.grants_to_send(&names, grants, names_login));
+        let has_other_options = self.own_entity
+            || *login_options != LoginArgs::default()
+            || self.options.output.is_some()
+            || self.options.replacement.replace
+            || on_absent == OnAbsent::Succeed;
+        let access = (
+            access,
+            self.access.grants_to_send(&names, grants, has_other_options),
+        );
         self.options
             .write(session, &names, access, login, Some((self, &app)), format)
             .await

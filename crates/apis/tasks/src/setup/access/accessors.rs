@@ -87,6 +87,14 @@ impl Accessors {
         accessors
     }
 
+    /// Whether a grant now reaches a different mount than the recorded one.
+    pub(crate) fn has_replaced(&self, recorded: &BTreeMap<String, String>) -> bool {
+        let is_replaced = |(key, granted): (&String, &String)| {
+            self.current.get(key).is_some_and(|current| current != granted)
+        };
+        recorded.iter().any(is_replaced)
+    }
+
     /// The accessors to record. Unless the task accepts the present mounts, it must not hide that one was replaced.
     pub(crate) fn to_record(
         &self,
