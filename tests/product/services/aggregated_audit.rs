@@ -5,6 +5,8 @@ use std::time::Duration;
 
 /// The window of an aggregated entry, a request's usual timeout, and a margin.
 const OUTAGE: Duration = Duration::from_secs(23);
+/// The window of an aggregated entry, and a margin.
+const UNTIL_DUE: Duration = Duration::from_secs(13);
 /// More than the burst that is logged individually.
 const LISTS: u32 = 15;
 
@@ -43,4 +45,17 @@ async fn an_entry_that_commits_late_is_logged_once() {
     let counts = logged_lists(&cluster).await;
     assert!(counts.iter().any(|&count| count > 1), "none was aggregated");
     assert_eq!(counts.iter().sum::<u32>(), LISTS, "{counts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_during_the_outage_reports_the_loss() {
+    let mut cluster = TestCluster::builder().nodes(3).with_network().start().await;
+    let client = cluster.client_of(0);
+    for _ in 0..LISTS {
+        client.list().await.expect("listed");
+    }
+    cluster.network().partition(&[0]);
+    tokio::time::sleep(UNTIL_DUE).await;
+    cluster.stop(0).await;
+    requests::wait_for_log(&cluster, 0, "the last aggregated audit entries").await;
 }

@@ -48,6 +48,8 @@ pub(super) struct AggregatedEntries {
     writing_denials: Arc<Mutex<BTreeSet<Action>>>,
     /// Locked after the counts above.
     anonymous_budget: Arc<Mutex<AnonymousBudget>>,
+    /// Held while the background task has taken entries, so that a shutdown can wait for them.
+    pub(super) flush_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The kinds of aggregated entry.
@@ -81,6 +83,7 @@ impl AggregatedEntries {
             reads: Arc::new(Mutex::new(EntryAggregator::new(0))),
             equal_looks: Arc::default(),
             writing_denials: Arc::default(),
+            flush_lock: Arc::default(),
             anonymous_budget: Arc::new(Mutex::new(AnonymousBudget::new(
                 individual_denials_max,
                 Instant::now(),
@@ -232,6 +235,7 @@ impl Operations {
     }
 
     async fn write_due_entries(&self, deadline: Instant) {
+        let _flush_guard = self.aggregates.flush_lock.lock().await;
         self.write_aggregated(deadline, |counts| counts.take_ended(Instant::now()))
             .await;
         self.write_identical_reads(deadline, |reads| reads.take_ended(Instant::now()))

@@ -259,6 +259,7 @@ impl Operations {
     /// Writes the pending aggregated audit entries, and logs how many requests could not be audited. Call it
     /// after the last request.
     pub async fn shutdown(&self, deadline: Instant) {
+        let flush_guard = tokio::time::timeout_at(deadline, self.aggregates.flush_lock.lock()).await;
         self.write_aggregated(deadline, EntryAggregator::take_all).await;
         self.write_identical_reads(deadline, ReadAggregator::take_all)
             .await;
@@ -267,7 +268,7 @@ impl Operations {
         let dropped_requests = self.aggregates.pending_requests()
             + self.key_windows.pending_calls()
             + self.read_windows.pending_reads();
-        if dropped_requests > 0 {
+        if dropped_requests > 0 || flush_guard.is_err() {
             tracing::error!(
                 target: LOG_TARGET,
                 attempts = dropped_requests,
