@@ -203,10 +203,15 @@ impl Comparison {
             .expires_ms
             .is_some_and(|expires_ms| expires_ms <= now_ms);
         // An undelete restarts Vault's `delete_version_after`, so a restored version takes the source's expiry.
-        let is_restored = local_version.metadata.hidden_there && is_hidden(local_version.state);
+        // A version that expired here is not marked as hidden, because no import had to hide it.
+        let is_renewed = has_ended
+            && local_version.state == EXPIRED
+            && local_version.metadata.changed_ms == 0
+            && source.expires_ms.is_none_or(|expires_ms| expires_ms > now_ms);
+        let is_restored = is_renewed || local_version.metadata.hidden_there && is_hidden(local_version.state);
         if is_copy && !is_restored && local_version.expires_ms != source.expires_ms {
             self.add_conflict(format!("version {number} has a different expiry time here"));
-        } else if is_copy && local_version.metadata.hidden_there {
+        } else if is_copy && (is_renewed || local_version.metadata.hidden_there) {
             self.state_changes.push((number, VersionChange::Enable));
         } else if is_hidden(local_version.state) && !has_ended {
             self.add_conflict(format!(
@@ -306,6 +311,11 @@ impl Comparison {
             let version = versions.get(&number);
             version.is_some_and(|version| version.state != ImportedState::Enabled)
         };
+        // An expiry does not change the active version, so after one the local choice is a user's.
+        let was_hidden_by_import = local
+            .versions
+            .get(&active)
+            .is_some_and(|version| version.metadata.hidden_there);
         if self.missing.contains(&active) {
             // It is activated when it is created.
         } else if is_hidden_at_source(active) && local.active.is_some_and(is_hidden_at_source) {
@@ -313,7 +323,7 @@ impl Comparison {
         } else if local
             .active
             .is_some_and(|local_active| has_state_change(local_active, false))
-            || has_state_change(active, true)
+            || was_hidden_by_import && has_state_change(active, true)
         {
             self.new_active = Some(active);
         } else {
@@ -376,6 +386,9 @@ impl LocalSecret {
         self.metadata.is_empty() && settings == SecretSettings::default()
     }
 }
+
+/// The state after `delete_version_after`. A user's deletion has an `until_ms`, and keeps it when the version expires.
+const EXPIRED: VersionState = VersionState::Deleted { until_ms: None };
 
 /// The marker of a secret whose import is incomplete.
 pub(super) const UNFINISHED: &str = "unfinished";
@@ -564,6 +577,51 @@ mod tests {
         assert_eq!(compared.state_changes, [(number(3), VersionChange::Enable)]);
         assert_eq!(compared.new_active, Some(number(3)));
         assert_eq!(compared.differences, Vec::<String>::new());
+    }
+
+    /// Compares a version 2 that is readable at the source with a copy whose expiry, at time 5, has passed.
+    fn compare_expired(
+        source_expires_ms: Option<u64>,
+        state: VersionState,
+        changed_ms: u64,
+        active: u32,
+    ) -> Comparison {
+        let mut source = source_secret(2, &[(1, Enabled, None), (2, Enabled, None)]);
+        if let ImportedVersions::Numbered(versions) = &mut source.versions {
+            versions.get_mut(&number(2)).unwrap().expires_ms = source_expires_ms;
+        }
+        let mut local = local_secret(active, &[(1, ENABLED, "at 1", 1), (2, state, "at 2", 2)]);
+        let version = local.versions.get_mut(&number(2)).unwrap();
+        version.expires_ms = Some(5);
+        version.metadata.changed_ms = changed_ms;
+        compare(&source, Some(&local))
+    }
+
+    #[test]
+    fn an_expired_version_is_restored_with_the_source() {
+        let restored = Comparison {
+            state_changes: vec![(number(2), VersionChange::Enable)],
+            ..Comparison::default()
+        };
+        assert_eq!(compare_expired(Some(20), EXPIRED, 0, 2), restored);
+        assert_eq!(compare_expired(None, EXPIRED, 0, 2), restored);
+        // The importer's clock is behind, and nothing was restored.
+        assert_eq!(compare_expired(Some(5), EXPIRED, 0, 2), Comparison::default());
+    }
+
+    #[test]
+    fn an_expired_version_that_a_user_changed_is_a_conflict() {
+        for (state, changed_ms, active, message) in [
+            (USER_DELETED_STATE, 0, 2, "different expiry time"),
+            (VersionState::Disabled, 0, 2, "different expiry time"),
+            // A user set the expiry.
+            (EXPIRED, 3, 2, "different expiry time"),
+            (EXPIRED, 0, 1, "version 1 is active here"),
+        ] {
+            let comparison = compare_expired(Some(20), state, changed_ms, active);
+            assert_eq!(comparison.differences.len(), 1, "{comparison:?}");
+            assert!(comparison.differences[0].contains(message), "{comparison:?}");
+        }
     }
 
     #[test]
