@@ -50,6 +50,7 @@ export function AppPage() {
   const app = details?.app;
   const editHref = scope.href("/applications/edit", { name });
   const [remove, close] = [() => setDialog("remove"), () => setDialog(undefined)];
+  const acceptCommand = scope.command("app update", name, "--accept-mounts");
   const isPlain = live && !live.application.is_managed;
   const items = [
     ...activityItems(caller, `role:${name}`),
@@ -87,7 +88,7 @@ export function AppPage() {
         )
       }
     >
-      {app && <StateBanner status={app} editHref={editHref} onRemove={remove} />}
+      {app && <StateBanner status={app} editHref={editHref} onRemove={remove} acceptCommand={acceptCommand} />}
       {isPlain && <PlainRoleBanner role={live.application} />}
       {resource.data ? <Cards {...resource.data} onChanged={resource.reload} /> : <Pending resource={resource} />}
       {dialog === "secret-id" && <SecretIdDialog name={name} onDone={resource.reload} onClose={close} />}

@@ -91,6 +91,7 @@ export function TeamPage() {
   const team = resource.data;
   const editHref = scope.href("/people/teams/edit", { name });
   const remove = () => setRemoving(true);
+  const acceptCommand = scope.command("team update", name, "--accept-mounts");
   return (
     <Page
       title={name || "Team"}
@@ -114,7 +115,7 @@ export function TeamPage() {
     >
       {team ? (
         <>
-          <StateBanner status={team} editHref={editHref} onRemove={remove} />
+          <StateBanner status={team} editHref={editHref} onRemove={remove} acceptCommand={acceptCommand} />
           <EffectiveCard access={team.effective_access} />
           <TeamSummary team={team} hasLinks />
           <ObjectsCard status={team} />

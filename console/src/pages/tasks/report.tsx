@@ -182,8 +182,23 @@ export function StateBadge({ state, objects }: Pick<SetupStatus, "state" | "obje
   );
 }
 
-/** Explains a setup that is not complete, and offers to finish it. */
-export function StateBanner(props: { status: SetupStatus; editHref: string; onRemove: () => void }) {
+interface StateBannerProps {
+  status: SetupStatus;
+  editHref: string;
+  onRemove: () => void;
+  /** The command that accepts the present mounts of a team or an application. */
+  acceptCommand?: string;
+}
+
+/** Explains a setup that is not complete or has an unknown mount, and offers to finish it. */
+export function StateBanner(props: StateBannerProps) {
+  const hasMount = (wanted: string) =>
+    props.status.objects?.some(({ kind, state }) => kind === "mount" && state === wanted);
+  const acceptance = props.acceptCommand && (
+    <>
+      To confirm its access to the mounts that are at its paths now, run <Code text={props.acceptCommand} />.
+    </>
+  );
   const button = (target: object) => (
     <Button size="small" {...target}>
       Finish
@@ -193,9 +208,13 @@ export function StateBanner(props: { status: SetupStatus; editHref: string; onRe
     case "incomplete":
       return (
         <Banner tone="warning" title="The setup is incomplete" action={button({ href: props.editHref })}>
-          {props.status.objects?.some(({ kind, state }) => kind === "mount" && state === "missing")
-            ? "A mount was moved or deleted. Change the access to its new path, or take that access away."
-            : "A task was interrupted, or one of its objects was deleted. Save the same settings again to finish it."}
+          {hasMount("missing") ? (
+            <>
+              A mount was moved, deleted or replaced. Change the access to its new path, or take it away. {acceptance}
+            </>
+          ) : (
+            "A task was interrupted, or one of its objects was deleted. Save the same settings again to finish it."
+          )}
         </Banner>
       );
     case "removing":
@@ -212,7 +231,12 @@ export function StateBanner(props: { status: SetupStatus; editHref: string; onRe
         </Banner>
       );
     default:
-      return null;
+      if (!hasMount("unknown")) return null;
+      return (
+        <Banner title="A mount could not be checked">
+          You may not see it, or it was not recorded which mount the access was granted in. {acceptance}
+        </Banner>
+      );
   }
 }
 

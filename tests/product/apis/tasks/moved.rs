@@ -2,6 +2,7 @@
 
 use super::{Fixture, assert_contains, assert_unchanged, issuer::Issuer};
 use serde_json::json;
+use sha2::{Digest, Sha256};
 
 async fn remount(fixture: &Fixture, from: &str, to: &str) {
     let request = json!({"from": from, "to": to});
@@ -235,7 +236,7 @@ async fn swapped_mounts_are_reported_until_the_printed_commands_follow_them() {
 }
 
 #[tokio::test]
-async fn an_update_without_options_accepts_a_replaced_mount() {
+async fn swapped_mounts_can_be_accepted() {
     let fixture = Fixture::start().await;
     create_kv(&fixture, "s1").await;
     create_kv(&fixture, "s2").await;
@@ -246,7 +247,9 @@ async fn an_update_without_options_accepts_a_replaced_mount() {
     let output = fixture.run("team show a").await;
     assert_no_command(&output);
     assert_contains(&output, "already names s2/x/");
-    assert_contains(&fixture.run("team update a").await, "this update accepts that");
+    assert_contains(&output, "`update --accept-mounts` accepts that");
+    let output = fixture.run("team update a --read s1//y/ --accept-mounts").await;
+    assert_contains(&output, "this update accepts that");
     assert_contains(&fixture.run("team list").await, "  complete");
 }
 
@@ -298,7 +301,7 @@ async fn printed_commands_name_the_root_namespace_if_the_context_selects_another
 }
 
 #[tokio::test]
-async fn an_update_with_options_does_not_accept_a_replaced_mount() {
+async fn only_accept_mounts_accepts_a_replaced_mount() {
     let fixture = Fixture::start().await;
     create_kv(&fixture, "d").await;
     fixture.run("team create a --write d//p/").await;
@@ -321,18 +324,58 @@ async fn an_update_with_options_does_not_accept_a_replaced_mount() {
             "--read d//p/",
             "--read d//p/",
             "--revoke z/ --if-exists",
-            "--if-exists",
+            "",
             unchanged,
         ] {
-            let output = fixture.run(&format!("{noun} update a {options}")).await;
+            let output = fixture.run(format!("{noun} update a {options}").trim_end()).await;
             assert_contains(&output, "`show` says how to continue");
             assert!(!output.contains("Check passed"), "{output}");
             assert_contains(&fixture.run(&format!("{noun} list")).await, "  incomplete");
         }
-        fixture.run(&format!("{noun} update a")).await;
+        fixture.run(&format!("{noun} update a --accept-mounts")).await;
         assert_contains(&fixture.run(&format!("{noun} list")).await, "  complete");
     }
     fixture.run("app check a").await;
+}
+
+#[tokio::test]
+async fn an_unchanged_request_does_not_accept_a_replaced_mount() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "d").await;
+    fixture.run("team create a --read d//p/").await;
+    fixture.run("app create a --read d//p/ --approle").await;
+    remount(&fixture, "d", "d2").await;
+    create_kv(&fixture, "d").await;
+    // The CLI of 0.4 and the console send no `grants` here.
+    let access = json!([{"mount": "d/", "prefix": "p/", "level": "read"}]);
+    let team = json!({"name": "a", "access": access});
+    let app = json!({"name": "a", "access": access, "login": {"method": "approle"}});
+    for (noun, request) in [("team", team), ("app", app)] {
+        let route = format!("{noun}s/change");
+        let result = fixture.task(&fixture.root, &route, &request).await;
+        assert_eq!(result.expect(200).json()[noun]["state"], "incomplete");
+        assert_contains(&fixture.run(&format!("{noun} list")).await, "  incomplete");
+    }
+}
+
+#[tokio::test]
+async fn a_team_without_accessors_is_advised_to_follow_the_default_mount() {
+    let fixture = Fixture::start().await;
+    fixture.run("team create a --read shared/").await;
+    // 0.4 wrote no `accessors`, and a field with an unknown name is ignored.
+    let policy = fixture.root.get("sys/policies/acl/team-a").await.json()["data"]["policy"].take();
+    let mut lines: Vec<&str> = policy.as_str().expect("a text").lines().map(str::trim).collect();
+    lines.retain(|line| !(line.is_empty() || line.contains("conclave-digest")));
+    let text = lines.join("\n").replace("\"accessors\"", "\"ignored\"");
+    let digest = format!("{:x}", Sha256::digest(format!("team-a\n{text}")));
+    let text = format!("# conclave-digest: {}\n{text}", &digest[..32]);
+    fixture.root.write_policy("team-a", &text).await;
+    remount(&fixture, "secret", "main").await;
+    assert_contains(&fixture.run("team show a").await, "assumes the default mount");
+    paste_advice(&fixture, "team show a").await;
+    let team = fixture.json("team show a").await;
+    assert_eq!(team["state"], "complete");
+    assert_eq!(team["access"][0]["mount"], "main/");
 }
 
 #[tokio::test]

@@ -41,11 +41,11 @@ pub async fn check(api: Api, request: CheckRequest) -> Result<AppCheck, TaskErro
     let (settings, mut permissions) = (validate_stored(settings)?, Permissions::default());
     let mounts = KvMounts::find(&api, &mut permissions, &settings.access, &settings.grants).await?;
     permissions.check(&api).await?;
-    if let Some(record) = &policy.record
-        && let Some(path) = mounts.first_replaced(&settings.access, &settings.grants, record)
-    {
+    let mut targets = mounts.targets(&settings.access, &settings.grants).into_iter();
+    if let Some(target) = targets.find(|target| target.is_replaced(policy.accessor(&target.key))) {
         let summary = format!(
-            "The access in {path}/ now applies to a different mount; `app show` says how to continue."
+            "The access in {}/ now applies to a different mount; `app show` says how to continue.",
+            target.path
         );
         return Ok(failure(CheckMethod::Policies, summary));
     }

@@ -166,6 +166,7 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
         request.grants.as_deref(),
         &old_access,
         &old_grants,
+        request.accept_mounts,
     )
     .boxed()
     .await?;

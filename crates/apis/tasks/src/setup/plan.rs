@@ -3,7 +3,6 @@
 
 use super::{
     SetupKind, SetupName,
-    access::Accessors,
     apply::{Change, Changes},
     issued::{self, LostAccess},
     moved,
@@ -25,7 +24,10 @@ pub(crate) struct Plan {
     pub(crate) setup: SetupName,
     pub(crate) permissions: Permissions,
     pub(crate) removal: Removal,
-    pub(super) accessors: Accessors,
+    /// The new [`Record::accessors`].
+    pub(super) accessors: BTreeMap<String, String>,
+    /// Whether a grant's mount was replaced, and the request does not accept that.
+    pub(super) has_replaced_mount: bool,
     pub(super) policy: Option<StoredPolicy>,
     /// The recorded path of the auth method, if that has moved since.
     pub(crate) moved_from: Option<String>,
@@ -79,7 +81,8 @@ impl Plan {
         let mut plan = Self {
             moved_from: None,
             removal: Removal::default(),
-            accessors: Accessors::default(),
+            accessors: BTreeMap::new(),
+            has_replaced_mount: false,
             policy: view.map(|view| StoredPolicy::from_view(&setup, &view)),
             setup,
             permissions,
@@ -200,11 +203,7 @@ impl Plan {
                 && self
                     .record()
                     .is_some_and(|record| record.settings == changes.settings);
-            let changes_nothing =
-                is_repetition && self.phase() == Some(Phase::Complete) && !self.removal.takes_away;
-            changes.accessors = self
-                .accessors
-                .to_record(changes_nothing, &mut self.report.warnings);
+            changes.accessors.clone_from(&self.accessors);
             if !changes.is_empty(&self) {
                 self.permissions.require(&self.setup.policy_path(), &["update"]);
             }
@@ -227,7 +226,7 @@ impl Plan {
             }
             let state = if changes.keeps_edits() {
                 SetupState::Edited
-            } else if self.accessors.has_replaced(&changes.accessors) {
+            } else if self.has_replaced_mount {
                 SetupState::Incomplete
             } else {
                 SetupState::Complete

@@ -158,6 +158,11 @@ impl StoredPolicy {
     pub(crate) fn settings<S: DeserializeOwned>(&self) -> Option<S> {
         S::deserialize(&self.record.as_ref()?.settings).ok()
     }
+
+    /// The accessor of the mount in which the grant with this key was given, if that was recorded.
+    pub(crate) fn accessor(&self, key: &str) -> Option<&String> {
+        self.record.as_ref()?.accessors.get(key)
+    }
 }
 
 fn is_header(line: &str) -> bool {

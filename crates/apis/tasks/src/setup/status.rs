@@ -202,13 +202,10 @@ fn compare_mounts(
 ) {
     let mut has_all_mounts = true;
     for target in mounts.targets(access, grants) {
-        let granted = policy
-            .record
-            .as_ref()
-            .and_then(|record| record.accessors.get(&target.key));
+        let granted = policy.accessor(&target.key);
         has_all_mounts &= target.accessor.is_some();
         let state = match (&target.accessor, granted) {
-            (Some(current), Some(granted)) if current == granted => continue,
+            (Some(_), Some(_)) if !target.is_replaced(granted) => continue,
             // The default mount is at this path from the start, so it needs no record.
             (Some(current), None)
                 if current == DEFAULT_ACCESSOR && format!("{}/", target.path) == SECRET_MOUNT =>

@@ -143,6 +143,7 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
         request.grants.as_deref(),
         &old.access,
         &old.grants,
+        request.accept_mounts,
     )
     .await?;
     let users = members::resolve_with_ends(api, &mut plan, &request.users, &request.until, &roster).await?;

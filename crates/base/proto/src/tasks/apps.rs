@@ -23,6 +23,9 @@ pub struct AppRequest {
     /// Whether it repeats a removal that worked, so that an edit by hand must not make it fail.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeats_removal: bool,
+    /// Record the mounts that are at the grants' paths now, even if they replaced others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_mounts: bool,
     /// The path of the auth method. Default: `kubernetes`, `github-actions`, `gitlab`, `aws` or `approle`.
     #[serde(default)]
     pub auth_path: Option<String>,

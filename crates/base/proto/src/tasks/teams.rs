@@ -38,6 +38,9 @@ pub struct TeamRequest {
     /// Whether it repeats a removal of access that worked, so that an edit by hand must not make it fail.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub repeats_removal: bool,
+    /// Record the mounts that are at the grants' paths now, even if they replaced others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_mounts: bool,
     /// For `teams/change`: fail unless this is still the team's revision.
     #[serde(default)]
     pub revision: Option<String>,

@@ -1,6 +1,7 @@
 //! The advice of `team show` and `app show`. After a mount was moved or deleted, repeating the settings does not follow it.
 //!
 //! Several mounts may have had a path, so a grant's mount is found only by its recorded accessor. Otherwise the advice has no command.
+//! The exception is a moved default mount, for which the advice states its assumption.
 
 use super::{PrefixNames, as_directory, full_path};
 use crate::report::{command_line, objects_table, status_text};
@@ -10,6 +11,7 @@ use conclave_client::views::MountDescription;
 use conclave_proto::{
     kinds::EngineKind,
     tasks::{Access, Grant, ObjectState, SetupState, SetupStatus},
+    views::DEFAULT_ACCESSOR,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,9 +47,10 @@ impl Setup<'_> {
             objects.any(|object| object.kind == "mount" && object.state == state)
         };
         if self.status.state == SetupState::Complete && has_mount(ObjectState::Unknown) {
+            let accept = command_line(session, &[self.command, "update", self.name, "--accept-mounts"]);
             return format!(
                 "{}\n\nYou may not see a mount, or it was not recorded which mount the access was granted in. If the access \
-                 above is right, `{update}` records the present mounts once the cluster is upgraded.",
+                 above is right, `{accept}` records the present mounts once the cluster is upgraded.",
                 objects_table(self.status)
             );
         }
@@ -136,11 +139,23 @@ impl Setup<'_> {
             revocations.extend(["--revoke".to_owned(), access.line.clone()]);
             if let Some(path) = mounts_by_path.keys().find(|path| access.is_in(path)) {
                 facts.insert(format!(
-                    "The access in {path} now applies to a different mount; an `update` without options accepts that."
+                    "The access in {path} now applies to a different mount; `update --accept-mounts` accepts that."
                 ));
             }
-            let accessor = access.accessor.as_ref();
-            // An `update` cannot accept these, because the access names another path.
+            let mut accessor = access.accessor.as_ref();
+            // 0.4 recorded no accessors.
+            if accessor.is_none()
+                && top.is_empty()
+                && access.is_in("secret/")
+                && let Some(mount) = mounts.iter().find(|mount| mount.accessor == DEFAULT_ACCESSOR)
+            {
+                accessor = Some(&mount.accessor);
+                facts.insert(
+                    "It was not recorded which mount the access in secret/ was granted in, so this assumes the default mount."
+                        .to_owned(),
+                );
+            }
+            // `--accept-mounts` cannot accept these, because the access names another path.
             let nested_mount = mounts_by_path
                 .iter()
                 .find(|(path, mount)| access.is_nested_with(path) && Some(&mount.accessor) != accessor);

@@ -25,7 +25,7 @@ use conclave_proto::{
 };
 
 // No doc comment: clap would make it the description of a command.
-#[derive(Args, Debug, Default, PartialEq)]
+#[derive(Args, Debug)]
 pub(crate) struct AccessArgs {
     /// Allow listing and reading the secrets in this directory and below it; "/" is the whole mount, and MOUNT//PREFIX is in
     /// another mount. Can be repeated
@@ -59,13 +59,16 @@ pub(crate) struct AccessArgs {
     mount: Option<String>,
 }
 
-#[derive(Args, Debug, Default, PartialEq)]
+#[derive(Args, Debug)]
 pub(crate) struct AccessChange {
     #[command(flatten)]
     grants: AccessArgs,
     /// Take away a prefix, or any line of its access as `show` prints it. Can be repeated
     #[arg(long, value_name = "ACCESS")]
     pub(crate) revoke: Vec<String>,
+    /// Confirm its access to the mounts that are at its paths now, even replaced ones
+    #[arg(long)]
+    pub(crate) accept_mounts: bool,
 }
 
 /// Prints and reads the prefixes of one namespace.
@@ -199,6 +202,11 @@ impl AccessChange {
         old_grants: &[Grant],
         on_absent: OnAbsent,
     ) -> Result<RequestedAccess, CliError> {
+        if self.accept_mounts && names.is_old_node {
+            return Err(CliError::Invalid(
+                "this node does not support --accept-mounts; upgrade the cluster first".into(),
+            ));
+        }
         let (new_entries, new_grants) = (self.grants.prefixes(names)?, self.grants.grants(names)?);
         let mut granted: Vec<Access> = new_entries.iter().map(|entry| names.directory(entry)).collect();
         granted.extend(
@@ -301,20 +309,6 @@ impl AccessChange {
         grants.extend(secrets.into_iter().map(Grant::secret).chain(new_grants));
         let has_grants = !(grants.is_empty() && old_grants.is_empty());
         Ok(([prefixes, new_entries].concat(), has_grants.then_some(grants)))
-    }
-
-    /// The `grants` to send, given those from [`Self::apply`]. A node accepts replaced mounts only in a request without
-    /// them, so they are sent exactly if the command has options.
-    pub(crate) fn grants_to_send(
-        &self,
-        names: &PrefixNames,
-        grants: Option<Vec<Grant>>,
-        has_other_options: bool,
-    ) -> Option<Vec<Grant>> {
-        match names.is_old_node {
-            true => grants,
-            false => (has_other_options || *self != Self::default()).then(|| grants.unwrap_or_default()),
-        }
     }
 
     /// The entry that a `--revoke` names. Vault's path is not accepted: it is also a valid prefix, so repeating

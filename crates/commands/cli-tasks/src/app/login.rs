@@ -7,7 +7,7 @@ use conclave_proto::tasks::apps::{AppLogin, AppSettings, AwsLogin, CiLogin, Logi
 use std::path::PathBuf;
 
 // No doc comment: clap would make it the description of a command.
-#[derive(Args, Debug, Default, PartialEq)]
+#[derive(Args, Debug)]
 #[command(group(ArgGroup::new("platform").args(["kubernetes", "github", "gitlab", "aws", "approle"])))]
 pub(super) struct LoginArgs {
     /// Log in as this Kubernetes service account

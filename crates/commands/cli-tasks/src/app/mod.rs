@@ -269,7 +269,7 @@ impl AppChange {
     async fn run(&self, session: &VaultSession, on_absent: OnAbsent, format: Format) -> Result<(), CliError> {
         let name = roles::require_app_name(session, &self.options.name).await?;
         let (app, names) = (find(session, name).await?.app, PrefixNames::of(session).await);
-        let (access, grants) = self.access.apply(
+        let access = self.access.apply(
             session,
             &names,
             &app.settings.access,
@@ -289,15 +289,6 @@ impl AppChange {
         for warning in login::lost_bindings(old_login, &login) {
             format.warn(&warning);
         }
-        let has_other_options = self.own_entity
-            || *login_options != LoginArgs::default()
-            || self.options.output.is_some()
-            || self.options.replacement.replace
-            || on_absent == OnAbsent::Succeed;
-        let access = (
-            access,
-            self.access.grants_to_send(&names, grants, has_other_options),
-        );
         self.options
             .write(session, &names, access, login, Some((self, &app)), format)
             .await
@@ -344,6 +335,7 @@ impl AppOptions {
         }
         let request = AppRequest {
             repeats_removal,
+            accept_mounts: update.is_some_and(|(change, _)| change.access.accept_mounts),
             name: existing.map_or(&self.name, |app| &app.name).clone(),
             access,
             grants,

@@ -229,12 +229,7 @@ impl TeamChange {
             || grants
                 .as_ref()
                 .is_some_and(|grants| old.grants.iter().any(|grant| !grants.contains(grant)));
-        let has_other_options = !self.departures.is_empty()
-            || !options.user.is_empty()
-            || !options.sso_group.is_empty()
-            || options.sso_path.is_some()
-            || on_absent == OnAbsent::Succeed;
-        let grants = self.access.grants_to_send(&names, grants, has_other_options);
+        request.accept_mounts = self.access.accept_mounts;
         (request.access, request.grants, request.remove_members) = (access, grants, removed_ids);
         request.repeats_removal = team.status.state == SetupState::Edited
             && team

@@ -1,7 +1,7 @@
 //! Which mount each grant was given in. A policy names paths, so it also applies to any later mount at such a path.
 
 use super::{KvMounts, entries, used_paths};
-use crate::setup::record::Record;
+use crate::setup::plan::Plan;
 use conclave_proto::tasks::{Access, Grant};
 use std::collections::BTreeMap;
 
@@ -16,15 +16,12 @@ pub(crate) struct Target {
     pub(crate) accessor: Option<String>,
 }
 
-/// The accessors of a task's grants, by key.
-#[derive(Default)]
-pub(crate) struct Accessors {
-    /// As recorded for the old grants, and as they are now for the new ones.
-    granted: BTreeMap<String, String>,
-    current: BTreeMap<String, String>,
-    /// Whether the request passes `grants`. That is how a client marks a change that the user gave options for, which can
-    /// otherwise equal an `update` without any.
-    pub(super) has_options: bool,
+impl Target {
+    /// Whether it is a different mount than the one in which the grant was given. False if either is unknown.
+    pub(crate) fn is_replaced(&self, granted: Option<&String>) -> bool {
+        let accessors = self.accessor.as_ref().zip(granted);
+        accessors.is_some_and(|(current, granted)| current != granted)
+    }
 }
 
 impl KvMounts {
@@ -49,74 +46,29 @@ impl KvMounts {
         }
         targets
     }
-
-    /// The first path that has a different mount than the one in which a grant was given.
-    pub(crate) fn first_replaced(
-        &self,
-        access: &[Access],
-        grants: &[Grant],
-        record: &Record,
-    ) -> Option<String> {
-        self.targets(access, grants).into_iter().find_map(|target| {
-            let granted = record.accessors.get(&target.key)?;
-            (target.accessor.as_ref()? != granted).then_some(target.path)
-        })
-    }
 }
 
-impl Accessors {
-    pub(super) fn new(targets: Vec<Target>, old_targets: Vec<Target>, record: Option<&Record>) -> Self {
-        let old_keys = BTreeMap::from_iter(old_targets.into_iter().map(|old| (old.subject, old.key)));
-        let mut accessors = Self::default();
-        for Target {
-            key,
-            subject,
-            accessor,
-            ..
-        } in targets
-        {
-            let granted = match old_keys.get(&subject) {
-                Some(old_key) => record.and_then(|record| record.accessors.get(old_key)).cloned(),
-                None => accessor.clone(),
-            };
-            accessors
-                .granted
-                .extend(granted.map(|granted| (key.clone(), granted)));
-            accessors.current.extend(accessor.map(|current| (key, current)));
-        }
-        accessors
-    }
-
-    /// Whether a grant now reaches a different mount than the recorded one.
-    pub(crate) fn has_replaced(&self, recorded: &BTreeMap<String, String>) -> bool {
-        let is_replaced = |(key, granted): (&String, &String)| {
-            self.current.get(key).is_some_and(|current| current != granted)
+/// Plans which accessors to record. An old grant keeps its own, even at a new level, unless the request accepts the present mounts.
+pub(super) fn record(plan: &mut Plan, targets: Vec<Target>, old_targets: Vec<Target>, accept_mounts: bool) {
+    let old_keys = BTreeMap::from_iter(old_targets.into_iter().map(|old| (old.subject, old.key)));
+    let advice = match accept_mounts {
+        true => "this update accepts that",
+        false => "`show` says how to continue",
+    };
+    for target in targets {
+        let granted = match (old_keys.get(&target.subject), &plan.policy) {
+            (Some(old_key), Some(policy)) => policy.accessor(old_key).cloned(),
+            _ => target.accessor.clone(),
         };
-        recorded.iter().any(is_replaced)
-    }
-
-    /// The accessors to record. Unless the task accepts the present mounts, it must not hide that one was replaced.
-    pub(crate) fn to_record(
-        &self,
-        changes_nothing: bool,
-        warnings: &mut Vec<String>,
-    ) -> BTreeMap<String, String> {
-        let accepts = changes_nothing && !self.has_options;
-        let mut accessors = self.granted.clone();
-        let advice = match accepts {
-            true => "this update accepts that",
-            false => "`show` says how to continue",
-        };
-        for (key, current) in &self.current {
-            if accessors.get(key).is_some_and(|granted| granted != current) {
-                warnings.push(format!(
-                    "`{key}` applies to a different mount than it was granted in; {advice}"
-                ));
-            }
+        if target.is_replaced(granted.as_ref()) {
+            plan.has_replaced_mount = !accept_mounts;
+            plan.warn(format!(
+                "`{}` applies to a different mount than it was granted in; {advice}",
+                target.key
+            ));
         }
-        if accepts {
-            accessors.extend(self.current.clone());
+        if let Some(accessor) = target.accessor.filter(|_| accept_mounts).or(granted) {
+            plan.accessors.insert(target.key, accessor);
         }
-        accessors
     }
 }

@@ -13,7 +13,6 @@ mod kv_rules;
 pub(crate) mod repair;
 mod request;
 
-pub(crate) use accessors::Accessors;
 pub(crate) use request::{misses_namesake, resolve, validate, validate_grants};
 
 use super::{SetupName, input, rules::Rules};

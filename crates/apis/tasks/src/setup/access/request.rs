@@ -1,6 +1,6 @@
 //! Validates the requested prefixes and grants, and compares them with the mounts, roles and policies that exist.
 
-use super::{Accessors, KvMounts, entries};
+use super::{KvMounts, accessors, entries};
 use crate::{
     Api, TaskError,
     setup::{POLICIES_PATH, input, plan::Plan},
@@ -83,6 +83,7 @@ pub(crate) async fn resolve(
     requested_grants: Option<&[Grant]>,
     old_access: &[Access],
     old_grants: &[Grant],
+    accept_mounts: bool,
 ) -> Result<(Vec<Access>, Vec<Grant>, KvMounts), TaskError> {
     let access = validate(requested_access)?;
     let grants = validate_grants(requested_grants.unwrap_or(old_grants))?;
@@ -146,8 +147,9 @@ pub(crate) async fn resolve(
     let grants = Vec::from_iter(kept_grants);
     if api.facts().has_version_15() {
         let old_targets = mounts.targets(old_access, old_grants);
-        plan.accessors = Accessors::new(mounts.targets(&access, &grants), old_targets, plan.record());
-        plan.accessors.has_options = requested_grants.is_some();
+        accessors::record(plan, mounts.targets(&access, &grants), old_targets, accept_mounts);
+    } else if accept_mounts {
+        api.facts().require_version_15("--accept-mounts")?;
     }
     Ok((access, grants, mounts))
 }
