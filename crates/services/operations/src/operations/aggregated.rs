@@ -33,7 +33,7 @@ const LOG_TARGET: &str = "conclave::operations::shared";
 /// How often due entries are written.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for writing them. It outlasts an outage, because only a retry of the same proposal is recognized as a
-/// duplicate (rule 5). An entry that timed out is proposed anew, and can be logged twice.
+/// duplicate (rule 5). An entry that timed out is retried as a new proposal, and can be logged twice.
 const TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The pending aggregated entries, by kind. Clones share the counts.
