@@ -111,7 +111,7 @@ export function AuthMethods() {
 }
 
 /** The warnings about which offboarded people are blocked at a new method, and which are not. */
-async function blockOffboarded(type: string, namespace: string, path: string): Promise<string[]> {
+async function reportOffboarded(type: string, namespace: string, path: string): Promise<string[]> {
   if (!["oidc", "jwt", "ldap", "github"].includes(type)) return [];
   return task<{ warnings: string[] }>("sso/block-offboarded", namespace, { auth_path: path }).then(
     (report) => report.warnings,
@@ -130,7 +130,7 @@ function EnableDialog() {
       body: { type, description, config },
       namespace: scope.namespace,
     });
-    const warnings = await blockOffboarded(String(type), scope.namespace, path);
+    const warnings = await reportOffboarded(String(type), scope.namespace, path);
     await loadMounts();
     toast(`Enabled the auth method ${path}.`);
     for (const warning of warnings) toast(`Warning: ${warning}.`, "danger");

@@ -265,6 +265,11 @@ impl AuthKind {
         }
     }
 
+    /// The [`Self::account_provider`] of the auth method with this accessor.
+    pub fn provider_of_accessor(accessor: &str) -> Option<Self> {
+        Self::of_accessor(accessor)?.account_provider()
+    }
+
     /// The directory of its roles or users. `None` if it has mappings instead.
     pub const fn role_directory(self) -> Option<&'static str> {
         match self.traits().grants {

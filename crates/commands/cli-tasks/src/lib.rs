@@ -17,7 +17,7 @@ mod team;
 mod undo;
 
 pub use app::App;
-pub use people::{User, block_offboarded, offboarded_warning};
+pub use people::{User, offboarded_warning, report_offboarded};
 pub use share::Share;
 pub use sso::Sso;
 pub use team::Team;

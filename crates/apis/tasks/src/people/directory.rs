@@ -294,8 +294,7 @@ pub(super) fn is_behind_caller(inquiry: &Inquiry, principal: &str) -> bool {
 
 /// The kind of provider that has a login's account, if its auth method was removed.
 pub(super) fn removed_provider(login: &PersonLogin) -> Option<AuthKind> {
-    let provider = AuthKind::of_accessor(&login.accessor)?.account_provider();
-    provider.filter(|_| login.mount.is_empty())
+    AuthKind::provider_of_accessor(&login.accessor).filter(|_| login.mount.is_empty())
 }
 
 pub(super) fn former_entities(alias: &Alias) -> BTreeSet<&str> {

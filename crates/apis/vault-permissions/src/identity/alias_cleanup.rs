@@ -1,10 +1,8 @@
 //! Removes the entity aliases of an auth mount that was destroyed.
 
-use super::{
-    entity::{DIRECTORY, Entity, EntityKey, find_in_draft, replace},
-    offboarded::provider_of,
-};
+use super::entity::{DIRECTORY, Entity, EntityKey, find_in_draft, replace};
 use conclave_catalog::registry::Draft;
+use conclave_proto::kinds::AuthKind;
 use conclave_service::{
     mounts::AuthCleanUpHook,
     operations::{Caller, OperationError, Operations},
@@ -28,7 +26,7 @@ pub fn alias_cleanup_hook(operations: Arc<Operations>) -> Box<AuthCleanUpHook> {
 /// Whether the entity has an alias to remove. A disabled entity keeps one from a provider: the account outlives the mount,
 /// and a later auth method must block its name.
 fn has_obsolete_alias(entity: &Entity, accessor: &str) -> bool {
-    let is_kept = entity.is_disabled && provider_of(accessor).is_some();
+    let is_kept = entity.is_disabled && AuthKind::provider_of_accessor(accessor).is_some();
     !is_kept && entity.alias(accessor).is_some()
 }
 

@@ -13,11 +13,6 @@ use conclave_proto::kinds::AuthKind;
 use conclave_service::{mounts::Namespace, operations::OperationError};
 use tokio::time::Instant;
 
-/// The kind of provider at which the accounts of this auth mount outlive it.
-pub(super) fn provider_of(mount_accessor: &str) -> Option<AuthKind> {
-    AuthKind::of_accessor(mount_accessor)?.account_provider()
-}
-
 /// What a login shares with a disabled entity's alias at a deleted auth method with the same kind of provider.
 pub enum FormerLogin {
     /// The provider's ID, so it is the same account.
@@ -29,7 +24,8 @@ pub enum FormerLogin {
 impl Entity {
     /// The index keys that one of its aliases has while it is disabled.
     pub(super) fn offboarded_keys<'a>(&self, alias: &'a Alias) -> Vec<SharedKey<'a>> {
-        let Some(provider) = provider_of(&alias.mount_accessor).filter(|_| self.is_disabled) else {
+        let provider = AuthKind::provider_of_accessor(&alias.mount_accessor);
+        let Some(provider) = provider.filter(|_| self.is_disabled) else {
             return Vec::new();
         };
         let (name, id) = (alias.name.as_str(), alias.known_provider_id());
@@ -49,7 +45,7 @@ pub async fn find_former_login(
 ) -> Result<Option<FormerLogin>, OperationError> {
     let (home, mount_accessor, name) = (&namespace.home, login.mount_accessor, login.name);
     let is_upgraded = app.cluster.state_machine_version() >= CLUSTER_SETTINGS;
-    let Some(provider) = provider_of(mount_accessor).filter(|_| is_upgraded) else {
+    let Some(provider) = AuthKind::provider_of_accessor(mount_accessor).filter(|_| is_upgraded) else {
         return Ok(None);
     };
     let namesake = find(app, home, login.key(), deadline).await?;
@@ -66,7 +62,8 @@ pub async fn find_former_login(
         has_alias &= stored_id.is_none();
         // An alias without an ID may be meant for a namesake, so it decides only if its entity is disabled or had this account.
         let is_same_account = |alias: &Alias| {
-            provider_of(&alias.mount_accessor) == Some(provider) && alias.known_provider_id() == Some(id)
+            AuthKind::provider_of_accessor(&alias.mount_accessor) == Some(provider)
+                && alias.known_provider_id() == Some(id)
         };
         let is_decided = has_alias
             && namesake
@@ -90,8 +87,12 @@ async fn is_at_deleted_mount(
     deadline: Instant,
 ) -> Result<bool, OperationError> {
     let home = &namespace.home;
+    let entity_ids = ids_with_key(app, home, key, usize::MAX).await?;
+    if entity_ids.is_empty() {
+        return Ok(false);
+    }
     let mounts = app.mounts.by_accessor(namespace, deadline).await?;
-    for entity_id in ids_with_key(app, home, key, usize::MAX).await? {
+    for entity_id in entity_ids {
         let Some(entity) = find(app, home, EntityKey::Id(&entity_id), deadline).await? else {
             continue;
         };

@@ -297,7 +297,7 @@ async fn create(
         .and_then(AuthKind::account_provider)
         .is_some()
     {
-        conclave_cli_tasks::block_offboarded(session, &path.to_string()).await;
+        conclave_cli_tasks::report_offboarded(session, &path.to_string()).await;
     }
     settings.check_stored(session, path).await?;
     format.print(&json!({"path": path.to_string(), "type": kind}), || {

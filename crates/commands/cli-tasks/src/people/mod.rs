@@ -21,7 +21,7 @@ pub(crate) mod roles;
 mod views;
 
 pub(crate) use names::find_people;
-pub use offboarded::{block_offboarded, offboarded_warning};
+pub use offboarded::{offboarded_warning, report_offboarded};
 
 use crate::removal::OnAbsent;
 use clap::{Args, Subcommand};

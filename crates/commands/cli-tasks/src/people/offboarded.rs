@@ -63,7 +63,7 @@ async fn report_on(session: &VaultSession, route: &str, mount: &str) -> Result<T
 }
 
 /// Reports who is blocked at a new auth method, such as `auth/github/`. That exists by then, so a failure is a warning.
-pub async fn block_offboarded(session: &VaultSession, mount: &str) {
+pub async fn report_offboarded(session: &VaultSession, mount: &str) {
     match report_on(session, "sso/block-offboarded", mount).await {
         Ok(report) => {
             for warning in &report.warnings {
