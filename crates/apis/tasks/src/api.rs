@@ -5,7 +5,7 @@ use crate::{
     node::{Facts, Node, StepCredential, StepRequest, StepResponse},
 };
 use conclave_proto::messages::{ErrorBody, ErrorCode};
-use conclave_types::plaintext;
+use conclave_types::{plaintext, shell};
 use conclave_vault_client::{Phrase, Reason, VaultRequest, objects::Keys};
 use http::{Method, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
@@ -54,6 +54,11 @@ impl Api {
     /// The namespace of this client's requests to Vault's API. Empty for the root namespace.
     pub fn namespace(&self) -> &str {
         &self.namespace
+    }
+
+    /// The `--namespace` option after a space, for a suggested command that must act in this client's namespace.
+    pub(crate) fn namespace_option(&self) -> String {
+        shell::namespace_option(&self.namespace)
     }
 
     /// The same client in another namespace, given as a path from the root namespace.

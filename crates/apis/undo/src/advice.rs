@@ -1,12 +1,11 @@
 //! The commands that bring a mount or a namespace back to its path. None depends on the namespace of the user's context.
 
-use crate::namespace_option;
 use conclave_proto::{
     store::Location,
     views::{MountDescription, MountList},
 };
 use conclave_tasks::{Api, TaskError, permissions::unless_denied};
-use conclave_types::shell::shell_word;
+use conclave_types::shell::{namespace_option, shell_word};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -29,7 +29,7 @@ mod timeline;
 
 use conclave_proto::tasks::undo::{UndoObstacle, UndoReport, UndoRequest, UndoStep, UndoStepState};
 use conclave_tasks::{Api, TaskError, digest_text};
-use conclave_types::{shell::shell_word, time::format_time_ms};
+use conclave_types::time::format_time_ms;
 use futures::{FutureExt, future::BoxFuture};
 use serde_json::json;
 use timeline::Timelines;
@@ -148,14 +148,6 @@ fn obstacle(subject: &str, reason: impl Into<String>) -> UndoObstacle {
         subject: subject.to_owned(),
         reason: reason.into(),
         change: None,
-    }
-}
-
-/// The end of a printed command that acts in this namespace, whichever the user's context or project selects.
-fn namespace_option(namespace: &str) -> String {
-    match namespace {
-        "" => " --namespace root".to_owned(),
-        _ => format!(" --namespace {}", shell_word(namespace)),
     }
 }
 

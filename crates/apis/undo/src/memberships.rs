@@ -5,7 +5,7 @@
 
 use crate::{
     configuration::ENTITIES,
-    namespace_option, obstacle,
+    obstacle,
     timeline::{Entry, Events, configuration_events},
 };
 use conclave_proto::{
@@ -13,7 +13,10 @@ use conclave_proto::{
     tasks::undo::{UndoReport, UndoRequest},
 };
 use conclave_tasks::{Api, TaskError, permissions::unless_denied};
-use conclave_types::{shell::shell_word, time::format_time_ms};
+use conclave_types::{
+    shell::{namespace_option, shell_word},
+    time::format_time_ms,
+};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,7 @@ use conclave_service::{
     mounts::{LocatedMount, Namespace},
     operations::OperationError,
 };
-use conclave_types::shell::shell_word;
+use conclave_types::shell::namespace_option;
 use std::sync::Arc;
 
 pub use conclave_proto::import_blocks::{BIND_PASSWORD, BlockKind, ImportBlock};
@@ -64,10 +64,7 @@ pub(crate) fn supply_policy(
 
 /// The error for a blocked request. A login is not told the block's reason, which can name policies and groups.
 pub fn rejection(block: &ImportBlock, namespace: &Namespace) -> VaultError {
-    let option = match namespace.path.as_str() {
-        "" => String::new(),
-        path => format!(" --namespace {}", shell_word(path)),
-    };
+    let option = namespace_option(namespace.path.as_str());
     let message = match block.blocks_logins() {
         true => format!(
             "{block} is blocked because its import from Vault is incomplete (missing: {}); an administrator can see why \

@@ -1,4 +1,4 @@
-//! Quotes the words of commands that messages suggest.
+//! Builds the words of commands that messages suggest.
 
 use std::borrow::Cow;
 
@@ -10,6 +10,13 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     format!("'{}'", text.replace('\'', r"'\''")).into()
+}
+
+/// The `--namespace` option after a space, for a command that a node suggests. An empty `path` is the root namespace, which
+/// is named too, because a node does not know which namespace the reader's context or project selects.
+pub fn namespace_option(path: &str) -> String {
+    let path = if path.is_empty() { "root" } else { path };
+    format!(" --namespace {}", shell_word(path))
 }
 
 #[cfg(test)]
@@ -27,5 +34,11 @@ mod tests {
         ] {
             assert_eq!(shell_word(word), expected);
         }
+    }
+
+    #[test]
+    fn the_root_namespace_is_named_too() {
+        assert_eq!(namespace_option(""), " --namespace root");
+        assert_eq!(namespace_option("eu/prod"), " --namespace eu/prod");
     }
 }

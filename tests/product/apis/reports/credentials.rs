@@ -206,7 +206,7 @@ async fn a_secret_id_is_followed_without_the_other_logins_of_its_role() {
             explanation.starts_with("tokens still valid: 2; run `conclave token revoke`")
                 && token_accessors
                     .iter()
-                    .all(|accessor| explanation.contains(accessor)),
+                    .all(|accessor| explanation.contains(&format!("{accessor} --namespace root"))),
             "{explanation}"
         );
         exposure.assert_complete();

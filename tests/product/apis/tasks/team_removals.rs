@@ -240,7 +240,7 @@ async fn offboarded_people_stay_locked_out_of_a_created_auth_method() {
         }
         assert!(log_in(mount, "id-bob").await);
     }
-    let link = format!("until you run `conclave user link {zoe} auth/MOUNT/NAME`");
+    let link = format!("until you run `conclave user link {zoe} auth/MOUNT/NAME --namespace root`");
     assert_contains(&fixture.run(&format!("user enable {zoe}")).await, &link);
 }
 

@@ -357,3 +357,31 @@ async fn invisible_characters_in_a_name_are_escaped_in_a_pipe() {
         name
     );
 }
+
+#[tokio::test]
+async fn a_command_from_the_node_acts_in_its_namespace_whichever_the_context_selects() {
+    let fixture = Fixture::start().await;
+    fixture.run("namespace create eu").await;
+    let path = "sys/policies/acl/team-a";
+    let policy = json!({"policy": r#"path "x" { capabilities = ["read"] }"#});
+    fixture.root.post(path, policy.clone()).await.expect(204);
+    let other_path = format!("eu/{path}");
+    fixture.root.post(&other_path, policy).await.expect(204);
+    let (address, ca) = (fixture.cluster.api(0), fixture.cluster.layout().ca_certificate());
+    let conflict = fixture.run_as(&fixture.root, "team create a --read a/", 5).await;
+    let (_, rest) = conflict
+        .split_once("delete it with `conclave ")
+        .expect("a command");
+    let (arguments, _) = rest.split_once('`').expect("its end");
+
+    let mut create = fixture.command(&fixture.root, "context create k --namespace eu");
+    create.arg("--addresses").arg(address).arg("--ca").arg(ca);
+    let output = create.output().await.expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    let mut command = fixture.command(&fixture.root, &format!("{arguments} --yes"));
+    command.env("CONCLAVE_CONTEXT", "k");
+    let output = command.output().await.expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    fixture.root.get(path).await.expect(404);
+    fixture.root.get(&other_path).await.expect(200);
+}

@@ -7,7 +7,7 @@ use conclave_cluster::model::{Action, LeaseId};
 use conclave_types::{
     audit_details::{IRREVOCABLE_FOR, ISSUED_CREDENTIAL},
     calendar,
-    shell::shell_word,
+    shell::{namespace_option, shell_word},
     time::format_time_ms,
 };
 use std::collections::BTreeSet;
@@ -86,9 +86,9 @@ pub(super) fn assess(
     let effect = LeaseId::unaudited(std::array::from_fn(|index| lease.0[index]));
     let explanation = if is_living(lease)? {
         Some(format!(
-            "ends with its token; revoke: conclave lease revoke {} --namespace {}",
+            "ends with its token; revoke: conclave lease revoke {}{}",
             shell_word(&format!("{}/h{lease}", request.path)),
-            shell_word(request.namespace.as_deref().unwrap_or("root"))
+            namespace_option(request.namespace.as_deref().unwrap_or_default())
         ))
     } else {
         let explanation =

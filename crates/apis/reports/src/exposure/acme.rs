@@ -1,16 +1,15 @@
 //! Follows the ACME binding keys that an identity created to their accounts, and decides whether those are still valid.
 
-use super::{
-    Exposure,
-    certificates::{CredentialState, namespace_option},
-    descendants::SEARCH_PROGRESS,
-};
+use super::{Exposure, certificates::CredentialState, descendants::SEARCH_PROGRESS};
 use crate::{ReportError, ReportOutput, log_scan::scan_log};
 use conclave_audit::PlainRecord;
 use conclave_audit_search::{FoundEntry, LogSnapshot, MountDirectory};
 use conclave_certificates::{ItemContent, ItemKey, Snapshot};
 use conclave_cluster::model::{Action, NameHmac};
-use conclave_types::{name::StorePath, shell::shell_word};
+use conclave_types::{
+    name::StorePath,
+    shell::{namespace_option, shell_word},
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -119,7 +118,7 @@ impl BindingKeys {
                 None => format!("delete {}", shell_word(&path("eab"))),
             };
             format!(
-                "revoke: conclave api {request} {}",
+                "revoke: conclave api {request}{}",
                 namespace_option(&mount.namespace)
             )
         });

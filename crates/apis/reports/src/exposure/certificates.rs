@@ -4,7 +4,12 @@ use crate::ReportError;
 use conclave_audit::CertificateDetails;
 use conclave_audit_search::{LogSnapshot, MountDirectory};
 use conclave_certificates::{ChainCheck, Snapshot};
-use conclave_types::{calendar, name::StorePath, shell::shell_word, time::format_time_ms};
+use conclave_types::{
+    calendar,
+    name::StorePath,
+    shell::{namespace_option, shell_word},
+    time::format_time_ms,
+};
 
 const NAMES_MAX: usize = 5;
 const CA_CAUTION: &str = "revoking it invalidates all that this CA issued, and a root can only be distrusted; if its key is \
@@ -74,7 +79,7 @@ pub(super) fn assess(
                 _ => (format!("--serial {}", certificate.serial), ""),
             };
             let explanation = format!(
-                "expires {}; {note}revoke: conclave {engine} revoke {target} --mount {} {}",
+                "expires {}; {note}revoke: conclave {engine} revoke {target} --mount {}{}",
                 certificate
                     .expires_ms
                     .map_or_else(|| "never".to_owned(), format_time_ms),
@@ -90,14 +95,6 @@ pub(super) fn assess(
         is_valid,
         explanation: Some(explanation),
     })
-}
-
-/// A suggested command must not depend on the reader's current namespace.
-pub(super) fn namespace_option(path: &str) -> String {
-    format!(
-        "--namespace {}",
-        shell_word(if path.is_empty() { "root" } else { path })
-    )
 }
 
 /// Offboarding finds the serial number after `certificate `.

@@ -28,7 +28,7 @@ use conclave_service::{keys::key_of_secret, mounts::is_key_store};
 use conclave_types::{
     audit_details, calendar,
     name::{FullName, StorePath},
-    shell::shell_word,
+    shell::namespace_option,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -574,10 +574,8 @@ impl Requests {
 fn revocation_arguments(details: &PlainRecord) -> Option<String> {
     let identity = details.identity.as_ref()?;
     let accessor = identity.issued_accessor()?;
-    Some(match &identity.auth_namespace {
-        Some(namespace) => format!("{accessor} --namespace {}", shell_word(namespace)),
-        None => accessor.to_owned(),
-    })
+    let option = namespace_option(identity.auth_namespace.as_deref().unwrap_or_default());
+    Some(format!("{accessor}{option}"))
 }
 
 impl Totals {

@@ -297,7 +297,8 @@ fn check_agreement(plan: &mut Plan, path: &str, config: &Value, provider: &Login
         {
             return plan.reject(TaskError::conflict(format!(
                 "{path} has {field} {value:?}, and other applications may rely on that. Choose another --auth-mount, or change it \
-                 with `conclave api write {path}`"
+                 with `conclave api write {path}{}`",
+                plan.namespace_option
             )));
         }
     }
@@ -307,12 +308,13 @@ fn check_agreement(plan: &mut Plan, path: &str, config: &Value, provider: &Login
 }
 
 /// Adds advice if AWS rejected the method's key. A repetition with the right key would fail again, because the task keeps the stored one.
-pub(super) fn explain_rejected_key(mut error: TaskError, auth_path: &str) -> TaskError {
+pub(super) fn explain_rejected_key(api: &Api, mut error: TaskError, auth_path: &str) -> TaskError {
     if REJECTED_KEY_CODES.iter().any(|code| error.message.contains(code)) {
         error.message = format!(
-            "{}. The task never replaces the stored key, so first correct it with `conclave api write {} access_key=ID secret_key=@FILE`",
+            "{}. The task never replaces the stored key, so first correct it with `conclave api write {} access_key=ID secret_key=@FILE{}`",
             error.message.trim_end_matches('.'),
-            config_path(auth_path)
+            config_path(auth_path),
+            api.namespace_option()
         );
     }
     error

@@ -193,7 +193,7 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
         settings,
     };
     let applied = plan.apply(api, expectation, wanted).await;
-    let applied = applied.map_err(|error| aws::explain_rejected_key(error, &auth_path))?;
+    let applied = applied.map_err(|error| aws::explain_rejected_key(api, error, &auth_path))?;
 
     let app = App {
         name: request.name,
@@ -218,8 +218,8 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
             secret_id = secret_ids::generate_first(api, &mut report, &path).await?;
         } else if expectation == Expectation::New {
             report.warnings.push(format!(
-                "the role already has a secret ID, which cannot be shown again; `conclave app secret-id {}` generates another",
-                app.name
+                "the role already has a secret ID, which cannot be shown again; `conclave app secret-id {}{}` generates another",
+                app.name, api.namespace_option()
             ));
         }
     }

@@ -34,8 +34,9 @@ pub async fn new_secret_id(api: Api, request: SecretIdRequest) -> Result<SecretI
     permissions.check(&api).await?;
     let missing = || {
         TaskError::conflict(format!(
-            "the role {path} does not exist; `conclave app update {}` creates it",
-            setup.name
+            "the role {path} does not exist; `conclave app update {}{}` creates it",
+            setup.name,
+            api.namespace_option()
         ))
     };
     let role_id = role_id(&api, &path).await?.ok_or_else(missing)?;

@@ -26,7 +26,7 @@ use conclave_proto::tasks::{
     StepOutcome, TaskReport,
     database::{ConnectRequest, ConnectResult, DatabaseAccess, DatabaseRole},
 };
-use conclave_types::{name::matches_glob, shell::shell_word};
+use conclave_types::name::matches_glob;
 use conclave_vault_client::objects::MountTable;
 use futures::{FutureExt, future::BoxFuture};
 use serde_json::{Value, json};
@@ -162,13 +162,10 @@ impl<'a> Plan<'a> {
         let mut rules = Rules::default();
         rules.allow(&path, &["read"]);
         rules.allow(&format!("sys/leases/revoke/{path}/*"), &["update"]);
-        let namespace = match self.api.namespace() {
-            "" => String::new(),
-            namespace => format!(" --namespace {}", shell_word(namespace)),
-        };
+        let option = self.api.namespace_option();
         DatabaseRole {
             policy: rules.to_text(),
-            command: format!("conclave run{namespace} --credentials {path} --watch -- ./server"),
+            command: format!("conclave run --credentials {path}{option} --watch -- ./server"),
             name,
             access,
             path,

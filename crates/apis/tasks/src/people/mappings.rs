@@ -11,7 +11,7 @@ use conclave_proto::{
     kinds::AuthKind,
     tasks::people::{PersonLogin, RemainingAccess, RemainingKind},
 };
-use conclave_types::shell::shell_word;
+use conclave_types::shell::{namespace_option, shell_word};
 use conclave_vault_client::objects::Role;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -120,14 +120,10 @@ pub(super) async fn remaining(
         let mapping = inquiry.tolerate(&format!("The user mappings of {}", mount.path), mapping)?;
         if mapping.flatten().is_some() {
             let advice = format!(
-                "It applies to any account with this name. Remove it with `conclave auth unmap {} --user {} --namespace {}`.",
+                "It applies to any account with this name. Remove it with `conclave auth unmap {} --user {}{}`.",
                 shell_word(&mount.path),
                 shell_word(name),
-                shell_word(if mount.namespace.is_empty() {
-                    "root"
-                } else {
-                    &mount.namespace
-                })
+                namespace_option(&mount.namespace)
             );
             remaining.push(item(
                 RemainingKind::Provider,

@@ -48,7 +48,6 @@ pub use applications::{list_applications, show_application};
 pub use details::show;
 pub use directory::{find, list, list_disabled};
 pub use links::{link, unlink};
-pub(crate) use offboard::user_command;
 pub use offboard::{enable, offboard};
 pub use users::{add_user, remove_user, set_password};
 

@@ -24,7 +24,6 @@ use conclave_proto::{
         people::{CredentialKind, EnableRequest, OffboardRequest, OffboardResult, PersonResult},
     },
 };
-use conclave_types::shell::shell_word;
 use futures::FutureExt;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,9 +84,9 @@ pub fn enable(api: Api, request: EnableRequest) -> Running<PersonResult> {
             report.warnings.push(warning.to_owned());
             let logins = &account.person.logins;
             if !logins.is_empty() && logins.iter().all(|login| login.mount.is_empty()) {
-                let command = user_command(api, &format!("link {} auth/MOUNT/NAME", account.person.id));
+                let command = format!("conclave user link {} auth/MOUNT/NAME{}", account.person.id, api.namespace_option());
                 report.warnings.push(format!(
-                    "Their auth method is deleted, so their next login is a new person without that access until you run {command}."
+                    "Their auth method is deleted, so their next login is a new person without that access until you run `{command}`."
                 ));
             }
         }
@@ -241,7 +240,10 @@ async fn finish(
             && let Some(accessor) = id.strip_prefix("token:")
             && is_valid_token(inquiry, accessor).await
         {
-            let command = format!("conclave token revoke {accessor}");
+            let command = format!(
+                "conclave token revoke {accessor}{}",
+                inquiry.api.namespace_option()
+            );
             reasons.insert(
                 id.clone(),
                 format!("it is valid, but not known to be theirs; `{command}` revokes it"),
@@ -316,17 +318,6 @@ async fn set_disabled(api: &Api, account: &Account, is_disabled: bool) -> Result
     api.write(&account.entity_path(), &json!({ "disabled": is_disabled }))
         .await
         .map(drop)
-}
-
-/// A `conclave user` command for `api`'s namespace, in backticks.
-pub(crate) fn user_command(api: &Api, arguments: &str) -> String {
-    match api.namespace() {
-        "" => format!("`conclave user {arguments}`"),
-        namespace => format!(
-            "`conclave user {arguments} --namespace {}`",
-            shell_word(namespace)
-        ),
-    }
 }
 
 async fn set_duplicates_disabled(

@@ -106,6 +106,7 @@ async fn plan_addition(
     policies: &BTreeSet<String>,
 ) -> Result<TaskReport, TaskError> {
     let (api, path, name) = (&inquiry.api, user.path(), &user.name);
+    let option = api.namespace_option();
     let (mut permissions, mut report) = (Permissions::default(), TaskReport::default());
     if !user.is_mounted() {
         permissions.require(&user.mount_route(), &["update", "sudo"]);
@@ -121,7 +122,7 @@ async fn plan_addition(
         }
         report.steps.push(step("user", &path, StepOutcome::Unchanged));
         report.warnings.push(format!(
-            "The password was not changed; `conclave user password {name}` sets one."
+            "The password was not changed; `conclave user password {name}{option}` sets one."
         ));
         return Ok(report);
     } else {
@@ -132,7 +133,7 @@ async fn plan_addition(
         {
             return Err(TaskError::conflict(format!(
                 "the entity {} already has the login {name}, so the new user would get its groups and policies; run \
-                 `conclave user delete {name}` first, or write {path} with `conclave api write` if it is the same person",
+                 `conclave user delete {name}{option}` first, or write {path} with `conclave api write` if it is the same person",
                 account.person.id
             )));
         }

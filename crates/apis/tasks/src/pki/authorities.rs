@@ -52,8 +52,8 @@ impl Authority {
         let Some((id, issuer)) = issuers().find(|(_, issuer)| issuer["is_default"] == true) else {
             return match issuers().any(|(_, issuer)| has_key(issuer)) {
                 true => Err(TaskError::conflict(format!(
-                    "{0}/ has issuers but no default; choose one with `conclave api write {0}/config/issuers default=ID`",
-                    mount.path
+                    "{0}/ has issuers but no default; choose one with `conclave api write {0}/config/issuers default=ID{1}`",
+                    mount.path, mount.namespace_option
                 ))),
                 false => Ok(None),
             };
@@ -157,8 +157,8 @@ impl Authority {
             true => Ok(()),
             false => Err(TaskError::conflict(format!(
                 "the default issuer of {0}/ has no private key; import it with `conclave api write {0}/keys/import \
-                 pem_bundle=@key.pem`, or choose another mount",
-                mount.path
+                 pem_bundle=@key.pem{1}`, or choose another mount",
+                mount.path, mount.namespace_option
             ))),
         }
     }

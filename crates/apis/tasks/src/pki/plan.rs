@@ -37,6 +37,7 @@ pub(super) struct Plan<'a> {
 pub(super) struct Mount {
     /// Without slashes around it.
     pub(super) path: String,
+    pub(super) namespace_option: String,
     pub(super) exists: bool,
     pub(super) max_ttl_s: u64,
 }
@@ -91,6 +92,7 @@ impl<'a> Plan<'a> {
             .filter(|ttl_s| *ttl_s > 0);
         Ok(Mount {
             path: path.to_owned(),
+            namespace_option: self.api.namespace_option(),
             exists: entry.is_some(),
             max_ttl_s: max_ttl_s.unwrap_or(SYSTEM_MAX_TTL_S),
         })

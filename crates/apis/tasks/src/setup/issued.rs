@@ -15,7 +15,7 @@ use conclave_proto::{
     tasks::{Step, StepOutcome, TaskReport},
     views::MountList,
 };
-use conclave_types::{name::matches_glob, shell::shell_word};
+use conclave_types::{name::matches_glob, shell};
 use conclave_vault_client::objects::MountTable;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -365,7 +365,7 @@ impl Sweep<'_> {
         let command = issuer.command(&format!(
             "{} revoke --mount {} --serial SERIAL",
             issuer.kind.name(),
-            shell_word(&issuer.mount)
+            shell::shell_word(&issuer.mount)
         ));
         self.list(
             &format!(
@@ -440,10 +440,7 @@ impl Issuer {
     }
 
     fn command(&self, words: &str) -> String {
-        match self.namespace.as_str() {
-            "" => format!("`conclave {words}`"),
-            namespace => format!("`conclave {words} --namespace {}`", shell_word(namespace)),
-        }
+        format!("`conclave {words}{}`", shell::namespace_option(&self.namespace))
     }
 }
 

@@ -145,15 +145,15 @@ impl SetupName {
     }
 
     /// The error if the setup's policy exists without a task's header.
-    pub(crate) fn not_managed(&self) -> TaskError {
+    pub(crate) fn not_managed(&self, namespace_option: &str) -> TaskError {
         if self.kind == SetupKind::Sso {
             return self.not_found();
         }
         let (command, policy) = (self.kind.command(), self.policy());
         TaskError::not_found(format!(
             "`conclave {command}` does not manage {self}, because the policy {policy} was replaced or created in another \
-             way. Use `conclave policy` and `conclave api` instead, or run `conclave policy delete {policy}` and then \
-             `conclave {command} create {}` with its original settings",
+             way. Use `conclave policy` and `conclave api` instead, or run `conclave policy delete {policy}{namespace_option}` \
+             and then `conclave {command} create {}{namespace_option}` with its original settings",
             self.name
         ))
     }

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What is known while a task is planned.
 pub(crate) struct Plan {
     pub(crate) setup: SetupName,
+    pub(crate) namespace_option: String,
     pub(crate) permissions: Permissions,
     pub(crate) removal: Removal,
     /// The new [`Record::accessors`].
@@ -79,6 +80,7 @@ impl Plan {
         let mut permissions = Permissions::default();
         let view = permissions.read(api, &setup.policy_path()).await?;
         let mut plan = Self {
+            namespace_option: api.namespace_option(),
             moved_from: None,
             removal: Removal::default(),
             accessors: BTreeMap::new(),
@@ -492,22 +494,22 @@ impl Plan {
     }
 
     fn check_policy(&mut self) {
-        let name = self.setup.policy();
+        let (name, option) = (self.setup.policy(), &self.namespace_option);
         self.conflicts.extend(match &self.policy {
             Some(policy) if !policy.is_managed => Some(format!(
                 "The policy {name} was not created by this task, or was replaced since. Choose another name, or delete it with \
-                 `conclave policy delete {name}` and add it again"
+                 `conclave policy delete {name}{option}` and add it again"
             )),
             Some(policy) if policy.is_edited => Some(format!(
                 "The policy {name} was edited outside this task. Undo the edit and keep your own rules in another policy, or \
-                 delete it with `conclave policy delete {name}` and add it again with the same settings"
+                 delete it with `conclave policy delete {name}{option}` and add it again with the same settings"
             )),
             _ => None,
         });
     }
 
     fn note_conflict(&mut self, path: &str, differences: &[String]) {
-        let kind = objects::kind_of(path);
+        let (kind, option) = (objects::kind_of(path), &self.namespace_option);
         let fields = match differences {
             [] => String::new(),
             fields => format!(", and differs in {}", fields.join(", ")),
@@ -519,7 +521,7 @@ impl Plan {
         };
         let alternative = match kind {
             objects::CONFIGURATION => String::new(),
-            _ => format!(", or delete it with `conclave api delete {path}` and repeat the task"),
+            _ => format!(", or delete it with `conclave api delete {path}{option}` and repeat the task"),
         };
         self.conflicts.push(format!(
             "The {kind} {path} was {cause} this task{fields}. {advice}{alternative}"

@@ -107,13 +107,14 @@ pub(crate) async fn settings<S: DeserializeOwned>(
     setup: &SetupName,
 ) -> Result<(S, StoredPolicy), TaskError> {
     let policy = read_policy(api, setup).await?.ok_or_else(|| setup.not_found())?;
+    let option = api.namespace_option();
     if !policy.is_managed {
-        return Err(setup.not_managed());
+        return Err(setup.not_managed(&option));
     }
     let corrupt = || {
         TaskError::conflict(format!(
             "the header of the policy {0} was edited and cannot be read; undo the edit, or delete it with `conclave policy \
-             delete {0}` and add it again with the same settings",
+             delete {0}{option}` and add it again with the same settings",
             setup.policy()
         ))
     };

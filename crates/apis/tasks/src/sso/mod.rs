@@ -7,7 +7,7 @@ pub(crate) mod offboarded;
 mod settings;
 mod test_login;
 
-pub use offboarded::{block_offboarded, offboarded_namesakes};
+pub use offboarded::{offboarded_namesakes, report_offboarded as block_offboarded};
 pub use test_login::test;
 
 use crate::{
@@ -132,7 +132,7 @@ async fn write(api: Api, request: SsoRequest) -> Result<SsoResult, TaskError> {
     .await?;
     stored.settings.admin_users.clone_from(&administrators.users);
     let objects = vec![stored.config(&mount, request.client_secret)?, stored.role()];
-    for warning in stored.warnings(&mount) {
+    for warning in stored.warnings(&mount, &plan.namespace_option) {
         plan.warn(warning);
     }
     let is_new = !mount.exists || plan.phase() == Some(Phase::Adding);
@@ -192,16 +192,16 @@ fn check_same_people(plan: &mut Plan, old: &StoredSso, new: &StoredSso, has_same
         )));
     } else if old.path != new.path {
         plan.reject(TaskError::conflict(format!(
-            "single sign-on is set up at auth/{}/; run `conclave sso delete` before you choose another path",
-            old.path
+            "single sign-on is set up at auth/{}/; run `conclave sso delete{}` before you choose another path",
+            old.path, plan.namespace_option
         )));
     }
     if old.issuer != new.issuer && !has_same_subjects {
         plan.reject(TaskError::conflict(format!(
             "single sign-on is set up for the issuer {}. At another one, the same subject may be another person, who would \
-             get the first one's access. Run `conclave sso delete` first, or pass --same-subjects if only the provider's \
+             get the first one's access. Run `conclave sso delete{}` first, or pass --same-subjects if only the provider's \
              address changed",
-            old.issuer
+            old.issuer, plan.namespace_option
         )));
     }
 }
@@ -209,12 +209,13 @@ fn check_same_people(plan: &mut Plan, old: &StoredSso, new: &StoredSso, has_same
 /// Rejects a client that may give everyone a new subject. Before the first login, it only corrects a mistake.
 async fn reject_new_subjects(api: &Api, plan: &mut Plan, mount: &AuthMount) -> Result<(), TaskError> {
     if ldap::check::may_have_users(api, &mount.accessor).await? {
-        plan.reject(TaskError::conflict(
+        plan.reject(TaskError::conflict(format!(
             "the provider may give each client its own (pairwise) subjects, as Entra ID does. With a new client ID everyone \
              would be a new person: named members would lose their teams, and offboarded people could log in. Keep the client \
-             and replace its secret, run `conclave sso delete` to start again, or pass --same-subjects if both clients get the \
+             and replace its secret, run `conclave sso delete{}` to start again, or pass --same-subjects if both clients get the \
              same sub",
-        ));
+            plan.namespace_option
+        )));
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(crate) fn deletion_warning<'a>(api: &'a Api, auth_path: &str) -> BoxFuture<'
         let mut warnings = Vec::new();
         let names = match disabled_people_at(api, &auth_path).await {
             Ok(people) => {
-                check_namesakes(api, &people, Some(&auth_path), &mut warnings).await;
+                check_namesakes(api, None, &people, Some(&auth_path), &mut warnings).await;
                 Vec::from_iter(people.into_iter().map(|person| person.name)).join(", ")
             }
             Err(_) => "they could not be listed".to_owned(),
@@ -51,14 +51,14 @@ pub fn offboarded_namesakes(
     async move {
         let (path, mut report) = (request.auth_path.trim_matches('/'), TaskReport::default());
         let people = disabled_people_at(&api, path).await?;
-        check_namesakes(&api, &people, Some(path), &mut report.warnings).await;
+        check_namesakes(&api, None, &people, Some(path), &mut report.warnings).await;
         Ok(report)
     }
     .boxed()
 }
 
 /// `sso/block-offboarded`: reports who is blocked at an auth method that no setup created, and who is not.
-pub fn block_offboarded(
+pub fn report_offboarded(
     api: Api,
     request: BlockOffboardedRequest,
 ) -> BoxFuture<'static, Result<TaskReport, TaskError>> {
@@ -73,7 +73,7 @@ pub fn block_offboarded(
         let mount = mounts.get(path).filter(|mount| provider_of(mount).is_some());
         let mount = mount.ok_or_else(missing)?;
         let mut report = TaskReport::default();
-        describe_blocks(&api, mount, &mut report.warnings).await?;
+        describe_blocks(&api, Some(&mounts), mount, &mut report.warnings).await?;
         Ok(report)
     }
     .boxed()
@@ -82,7 +82,7 @@ pub fn block_offboarded(
 /// Adds the same report to the setup of a new auth method. The setup is complete by then, so a failure is a warning.
 pub(super) async fn warn_of_new_method(api: &Api, mount: &AuthMount, report: &mut TaskReport) {
     if !report.dry_run
-        && let Err(error) = describe_blocks(api, mount, &mut report.warnings).await
+        && let Err(error) = describe_blocks(api, None, mount, &mut report.warnings).await
     {
         report.warnings.push(format!(
             "people who were offboarded at an earlier auth method may be able to log in at auth/{}/: {}",
@@ -95,10 +95,6 @@ fn provider_of(mount: &AuthMount) -> Option<AuthKind> {
     AuthKind::parse(&mount.kind)?.account_provider()
 }
 
-fn provider_of_login(login: &PersonLogin) -> Option<AuthKind> {
-    AuthKind::of_accessor(&login.accessor)?.account_provider()
-}
-
 async fn read_mounts(api: &Api) -> Result<AuthMounts, TaskError> {
     let mut permissions = Permissions::default();
     let mounts = AuthMounts::read(api, &mut permissions).await?;
@@ -107,7 +103,12 @@ async fn read_mounts(api: &Api) -> Result<AuthMounts, TaskError> {
 }
 
 /// Names the disabled people who have a login at another auth method with this one's kind of provider.
-async fn describe_blocks(api: &Api, mount: &AuthMount, warnings: &mut Vec<String>) -> Result<(), TaskError> {
+async fn describe_blocks(
+    api: &Api,
+    known_mounts: Option<&AuthMounts>,
+    mount: &AuthMount,
+    warnings: &mut Vec<String>,
+) -> Result<(), TaskError> {
     let Some(provider) = provider_of(mount) else {
         return Ok(());
     };
@@ -120,7 +121,7 @@ async fn describe_blocks(api: &Api, mount: &AuthMount, warnings: &mut Vec<String
         }
         person
             .logins
-            .retain(|login| provider_of_login(login) == Some(provider));
+            .retain(|login| AuthKind::provider_of_accessor(&login.accessor) == Some(provider));
         if person.logins.iter().all(|login| login.mount == own_mount) {
             continue;
         }
@@ -146,7 +147,7 @@ async fn describe_blocks(api: &Api, mount: &AuthMount, warnings: &mut Vec<String
     }
     // No one has logged in at a method that this task enabled.
     let new_path = (!mount.exists).then_some(mount.path.as_str());
-    let blocked_names = check_namesakes(api, &blocked_people, new_path, warnings).await;
+    let blocked_names = check_namesakes(api, known_mounts, &blocked_people, new_path, warnings).await;
     if !blocked_names.is_empty() {
         warnings.push(format!(
             "at {own_mount}, the former logins of these offboarded people are blocked: {}. They may still log in under \
@@ -167,6 +168,7 @@ async fn describe_blocks(api: &Api, mount: &AuthMount, warnings: &mut Vec<String
 /// except at `skipped_path`. Returns the names of the people who are known to have no such namesake.
 async fn check_namesakes(
     api: &Api,
+    known_mounts: Option<&AuthMounts>,
     people: &[Person],
     skipped_path: Option<&str>,
     warnings: &mut Vec<String>,
@@ -176,16 +178,19 @@ async fn check_namesakes(
         return cleared_names;
     }
     let lookups = async {
-        let mut mounts = read_mounts(api)
-            .await?
-            .matching(|kind| kind.account_provider().is_some());
+        let has_provider = |kind: AuthKind| kind.account_provider().is_some();
+        let mut mounts = match known_mounts {
+            Some(mounts) => mounts.matching(has_provider),
+            None => read_mounts(api).await?.matching(has_provider),
+        };
         mounts.retain(|mount| Some(mount.path.as_str()) != skipped_path);
         let mut lookup_count = 0;
         for person in people {
             let warning_count = warnings.len();
             for mount in &mounts {
                 for login in &person.logins {
-                    if provider_of_login(login) != provider_of(mount) || login.accessor == mount.accessor {
+                    let provider = AuthKind::provider_of_accessor(&login.accessor);
+                    if provider != provider_of(mount) || login.accessor == mount.accessor {
                         continue;
                     }
                     lookup_count += 1;
@@ -233,12 +238,11 @@ async fn namesake_warning(
     let Some(entity) = entity.filter(|entity| entity["disabled"] != true) else {
         return Ok(None);
     };
-    let arguments = format!("offboard {}", entity["id"].as_str().unwrap_or_default());
+    let (id, option) = (entity["id"].as_str().unwrap_or_default(), api.namespace_option());
     Ok(Some(format!(
-        "{} is offboarded, but an enabled person has their login name at auth/{}/. If that is the same person, run {}",
-        person.name,
-        mount.path,
-        people::user_command(api, &arguments)
+        "{} is offboarded, but an enabled person has their login name at auth/{}/. If that is the same person, run \
+         `conclave user offboard {id}{option}`",
+        person.name, mount.path
     )))
 }
 

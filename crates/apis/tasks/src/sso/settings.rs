@@ -169,7 +169,7 @@ impl StoredSso {
         OwnedObject::new(format!("auth/{}/role/{SSO_ROLE}", settings.path), data)
     }
 
-    pub(super) fn warnings(&self, mount: &AuthMount) -> Vec<String> {
+    pub(super) fn warnings(&self, mount: &AuthMount, namespace_option: &str) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.settings.issuer == GOOGLE_ISSUER && !self.settings.required_claims.contains_key("hd") {
             warnings.push(
@@ -179,7 +179,7 @@ impl StoredSso {
         }
         if !mount.is_listed {
             warnings.push(format!(
-                "the console's login page offers this method by itself only after `conclave auth update {} --listed true`",
+                "the console's login page offers this method by itself only after `conclave auth update {} --listed true{namespace_option}`",
                 mount.path
             ));
         }

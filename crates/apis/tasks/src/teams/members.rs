@@ -212,7 +212,8 @@ async fn add_entity(
     let name = name.unwrap_or(entity.name);
     if entity.disabled && member.is_none() {
         plan.reject(TaskError::conflict(format!(
-            "{name} is disabled; `conclave user enable {id}` undoes that"
+            "{name} is disabled; `conclave user enable {id}{}` undoes that",
+            plan.namespace_option
         )));
     }
     users.insert(id.to_owned(), name);

@@ -92,8 +92,8 @@ async fn write(api: Api, request: DirectoryRequest) -> Result<DirectoryResult, T
     let was_tried = try_before_writing(api, &mut plan, &mount, &objects[0]).await?;
     if !mount.is_listed {
         plan.warn(format!(
-            "the console's login page offers this method by itself only after `conclave auth update {} --listed true`",
-            mount.path
+            "the console's login page offers this method by itself only after `conclave auth update {} --listed true{}`",
+            mount.path, plan.namespace_option
         ));
     }
     let is_new = !mount.exists || plan.phase() == Some(Phase::Adding);
@@ -184,8 +184,8 @@ fn check_same_path(plan: &mut Plan, old: &DirectorySettings, new: &DirectorySett
                 old.path
             ),
             false => format!(
-                "LDAP is set up at auth/{}/; run `conclave sso ldap delete` before you choose another path",
-                old.path
+                "LDAP is set up at auth/{}/; run `conclave sso ldap delete{}` before you choose another path",
+                old.path, plan.namespace_option
             ),
         }));
     }
@@ -197,11 +197,12 @@ async fn reject_if_used(api: &Api, plan: &mut Plan, mount: Option<&AuthMount>) -
         return Ok(());
     };
     if check::may_have_users(api, &mount.accessor).await? {
-        plan.reject(TaskError::conflict(
+        plan.reject(TaskError::conflict(format!(
             "people are identified by their name in the directory. With other servers, another user DN or another attribute, \
-             the same name may be another person, who would get the first one's access. Run `conclave sso ldap delete` first, \
+             the same name may be another person, who would get the first one's access. Run `conclave sso ldap delete{}` first, \
              or pass --same-users if each name keeps its meaning",
-        ));
+            plan.namespace_option
+        )));
     }
     Ok(())
 }
