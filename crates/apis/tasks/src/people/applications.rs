@@ -47,10 +47,16 @@ pub fn list_applications(api: Api, request: SearchRequest) -> Running<SearchPage
         );
         let inquiry = Inquiry::begin(api).await?;
         let (mounts, mut roles) = (role_mounts(&inquiry).await?, Vec::new());
+        // A policy's `pagination_limit` can deny a page, and a second request would spend another use of the token.
+        let (api, token) = (&inquiry.api, inquiry.caller.token.as_ref());
+        let has_use_limit = token.is_some_and(|token| token.uses_left.is_some());
+        let needs_first_names = search.is_empty() && after.is_empty() && !has_use_limit;
+        let is_unfiltered = needs_first_names && has_no_key_filter(api).await;
         for (index, role_mount) in mounts.iter().enumerate() {
-            let names = role_mount
-                .candidates(&inquiry.api, &search, &after, limit + 1)
-                .await;
+            let names = match needs_first_names {
+                true => role_mount.first_names(api, limit + 1, is_unfiltered).await,
+                false => role_mount.candidates(api, &search, &after, limit + 1).await,
+            };
             let subject = format!("The roles of {}", role_mount.mount.path);
             for name in inquiry.tolerate(&subject, names)?.unwrap_or_default() {
                 if let Some(cursor) = role_mount.cursor_if_match(&name, &search, &after) {
@@ -135,9 +141,24 @@ impl RoleMount {
         (is_match && cursor.as_str() > after).then_some(cursor)
     }
 
+    /// Role names that include the first `count`. That takes one request, unless a policy restricts the list.
+    async fn first_names(
+        &self,
+        api: &Api,
+        count: usize,
+        is_unfiltered: bool,
+    ) -> Result<Vec<String>, TaskError> {
+        match self.names_after(api, "", Some(count)).await {
+            // A short page may not be the last, because a policy's filter of keys applies after the limit.
+            Ok(names) if is_unfiltered || names.len() == count => Ok(names),
+            // This also serves a caller whose policy denies the parameters.
+            _ => api.list(&self.directory).await,
+        }
+    }
+
     /// Role names that include the first `count` matches after the cursor.
     ///
-    /// The first page lists all names, because one request is cheapest for the usual few roles.
+    /// Without a cursor it lists all names, because a search compares each of them.
     async fn candidates(
         &self,
         api: &Api,
@@ -227,6 +248,12 @@ impl RoleMount {
                 .collect(),
         }))
     }
+}
+
+/// Whether it is certain that no rule of the caller hides keys of a list. The request needs no permission and is not audited.
+async fn has_no_key_filter(api: &Api) -> bool {
+    let rules = api.read("sys/internal/ui/resultant-acl").await;
+    matches!(rules, Ok(Some(rules)) if rules.get("filtered_paths").is_none())
 }
 
 /// A text that sorts just before a cursor's name, because another mount can have a role with the same name.

@@ -202,6 +202,45 @@ async fn lists_are_paged_and_searched() {
 }
 
 #[tokio::test]
+async fn the_first_page_of_applications_is_full_under_any_list_rule() {
+    let (cluster, root) = start().await;
+    providers::enable(&root, "approle").await;
+    for name in ["a1", "a2", "a3", "b1", "b2", "b3"] {
+        root.post(&format!("auth/approle/role/{name}"), json!({}))
+            .await
+            .expect(204);
+    }
+    let filter = r#"list_scan_response_keys_filter_path = "auth/approle/role/{{ .key }}""#;
+    // This rule denies a list of all names.
+    let only_pages = r#"pagination_limit = 5 required_parameters = ["limit"]"#;
+    let two_names = "pagination_limit = 2";
+    for (constraint, readable, uses, expected) in [
+        ("", "*", 0, ["a1", "a2"]),
+        ("", "*", 50, ["a1", "a2"]),
+        (only_pages, "*", 0, ["a1", "a2"]),
+        (two_names, "*", 0, ["a1", "a2"]),
+        (filter, "b*", 0, ["b1", "b2"]),
+    ] {
+        let policy = format!(
+            r#"path "sys/auth" {{ capabilities = ["read"] }}
+            path "auth/approle/role/" {{ capabilities = ["list"] {constraint} }}
+            path "auth/approle/role/{readable}" {{ capabilities = ["read"] }}"#
+        );
+        root.write_policy("lister", &policy).await;
+        let token = json!({"policies": ["lister"], "num_uses": uses});
+        let (lister, _) = root.create_token(token).await;
+        let response = task(&cluster, &lister, "applications/list", json!({"limit": 2})).await;
+        let page = response.expect(200).json();
+        assert_eq!(column(&page["items"], "name"), expected, "{constraint}");
+        // That rule hides whether more names follow.
+        if constraint != two_names {
+            assert!(page["next"].is_string(), "{constraint}");
+        }
+        assert_eq!(page["unknown"], json!([]), "{constraint}");
+    }
+}
+
+#[tokio::test]
 async fn views_show_access_credentials_and_activity() {
     let (cluster, root) = start().await;
     providers::enable(&root, "approle").await;
