@@ -57,14 +57,26 @@ impl MountFilter {
         }
     }
 
-    /// A filter that selects at least the mounts that these grants reach into.
-    pub(super) fn for_grants(grants: &Grants) -> Self {
-        let Some(stores) = grants.named_stores() else {
-            return Self::All;
-        };
-        Self::Named {
+    /// A filter that selects at least the mounts that these grants reach into, to use instead of this one together with
+    /// [`Self::may_select_kv_mount`]. `None` if it would not be narrower.
+    pub(super) fn for_grants(&self, grants: &Grants) -> Option<Self> {
+        if matches!(self, Self::Named { .. }) {
+            return None;
+        }
+        let stores = grants.named_stores()?;
+        Some(Self::Named {
             paths: Vec::new(),
             accessors: stores.iter().map(|store| accessor_of(store).to_owned()).collect(),
+        })
+    }
+
+    /// Whether this selects a KV mount at or below `top`. It does not check paths and accessors.
+    pub(super) fn may_select_kv_mount(&self, top: &Namespace, mount: &LocatedMount) -> bool {
+        match self {
+            Self::All | Self::Named { .. } => true,
+            Self::AuthMethods | Self::OnePerDescendant => false,
+            Self::WithoutTypes(types) => !types.iter().any(|name| name == mount.mount.engine.name()),
+            Self::Descendants => mount.namespace.path != top.path,
         }
     }
 

@@ -207,13 +207,21 @@ async fn visible_mounts(call: &Call, filter: &MountFilter) -> Result<Vec<Arc<Loc
         Some(token) if !sees_all_mounts(call) => Some(token.mount_prefixes().await?),
         _ => None,
     };
-    let is_narrowed = token.is_none() && matches!(filter, MountFilter::All) && !sees_all_mounts(call);
-    let narrowed_filter = is_narrowed.then(|| MountFilter::for_grants(&call.caller.current_grants()));
-    let filter = narrowed_filter.as_ref().unwrap_or(filter);
-    let path = request.namespace.as_deref();
-    let Some((_, mut mounts)) = mounts_below(call, path, filter, prefixes.as_deref()).await? else {
+    let narrowed_filter = match token {
+        None if !sees_all_mounts(call) => filter.for_grants(&call.caller.current_grants()),
+        _ => None,
+    };
+    let (path, search) = (
+        request.namespace.as_deref(),
+        narrowed_filter.as_ref().unwrap_or(filter),
+    );
+    let Some((top, mut mounts)) = mounts_below(call, path, search, prefixes.as_deref()).await? else {
         return Ok(Vec::new());
     };
+    if narrowed_filter.is_some() {
+        // Grants reach only KV mounts.
+        mounts.retain(|mount| filter.may_select_kv_mount(&top, mount));
+    }
     retain_usable(call, &mut mounts).await?;
     Ok(mounts)
 }

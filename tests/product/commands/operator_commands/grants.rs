@@ -1,7 +1,7 @@
 //! Grants that name namespaces and mounts, and how mistakes in grants are reported.
 
 use super::{add_grants, mount_with_secret};
-use conclave_client::store::Location;
+use conclave_client::{KeyedClient, store::Location, views::MountList};
 use conclave_testkit::{TIMEOUT, TestCluster, setec::send, tailscale::Tailnet, vault::Vault};
 use serde_json::json;
 use std::fs;
@@ -49,6 +49,48 @@ async fn a_grant_applies_in_the_namespace_that_it_names() {
         }
     }
     assert_eq!(cluster.status(0).await.expect("a status").grants_warning, None);
+}
+
+#[tokio::test]
+async fn lists_show_only_the_granted_mounts_that_they_select() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    for (parent, name) in [("", "other"), ("", "team"), ("team/", "eu")] {
+        root.post(&format!("{parent}sys/namespaces/{name}"), json!({}))
+            .await
+            .expect(200);
+        mount_with_secret(&root, &format!("{parent}{name}/"), "kv").await;
+    }
+    let rules = ["", "team/eu", "team"].map(|namespace| {
+        let mount = if namespace.is_empty() { "secret" } else { "kv" };
+        format!(r#"{{ action = ["get"], secret = ["*"], namespace = "{namespace}", mount = "{mount}" }}"#)
+    });
+    add_grants(&mut cluster, &format!(r#""uri:app" = [{}]"#, rules.join(", "))).await;
+    let app = cluster.client_as(Some(&cluster.identity("uri:app")));
+    for (top, expected) in [
+        (None, "team team/eu"),
+        (Some("team"), "team/eu"),
+        (Some("team/eu"), ""),
+        (Some("other"), ""),
+    ] {
+        let namespaces = app.namespaces(top).await.expect("the namespaces");
+        let paths: Vec<&str> = namespaces
+            .iter()
+            .map(|namespace| namespace.path.as_str())
+            .collect();
+        assert_eq!(paths.join(" "), expected, "{top:?}");
+    }
+    let client = KeyedClient::of_cluster(&app);
+    for (query, count) in [
+        ("without_type=pki", 3),
+        ("without_type=kv", 0),
+        ("auth_only=true", 0),
+    ] {
+        let path = format!("/conclave/v1/mounts/list?{query}");
+        let response = client.post(&path, &json!({})).await.expect("a response");
+        let list: MountList = response.expect().expect("the mounts");
+        assert_eq!(list.mounts.len(), count, "{query}");
+    }
 }
 
 #[tokio::test]
