@@ -245,6 +245,35 @@ async fn holders_are_shown_or_unknown() {
 }
 
 #[tokio::test]
+async fn an_unreadable_group_is_reported_whether_or_not_it_has_the_policy() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.with_rules("web", &[("secret/data/web/*", "read")]);
+    admin.succeed("api write identity/group/name/oncall policies=web");
+    let list = ("identity/group/id/", "list");
+    let all_names = ("identity/group/name/*", "read");
+    let by_id = admin.with_rules("by-id", &[list, ("identity/group/id/*", "read")]);
+    let by_name = admin.with_rules("by-name", &[list, all_names]);
+    let not_spare = admin.with_rules(
+        "not-spare",
+        &[list, all_names, ("identity/group/name/SPARE", "deny")],
+    );
+    let groups = |caller: &Cli<'_>| {
+        let holders = caller.json("policy holders web");
+        let unknown = holders["unknown"].as_array().unwrap();
+        let has_unknown = unknown.iter().any(|unknown| unknown["kind"] == "group");
+        (holders["counts"]["group"].as_u64(), has_unknown)
+    };
+    for (policy, count) in [("other", 1), ("web", 2), ("other", 1)] {
+        admin.succeed(&format!("api write identity/group/name/spare policies={policy}"));
+        for caller in [&admin, &by_id, &by_name] {
+            assert_eq!(groups(caller), (Some(count), false));
+        }
+        assert_eq!(groups(&not_spare), (Some(1), true));
+    }
+}
+
+#[tokio::test]
 async fn a_write_keeps_the_settings_and_honors_check_and_set() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);

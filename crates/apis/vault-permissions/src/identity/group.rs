@@ -16,7 +16,7 @@ use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -196,6 +196,8 @@ pub struct Groups {
     by_alias_id: HashMap<String, Arc<Group>>,
     /// Maps the ID of an entity or group to the groups that list it as a member.
     parents: HashMap<String, Vec<Arc<Group>>>,
+    /// Built on first use, because logins do not need it.
+    by_policy: OnceLock<HashMap<String, Vec<Arc<Group>>>>,
 }
 
 /// An auth mount as a provider of groups.
@@ -260,6 +262,7 @@ impl Groups {
             by_alias: HashMap::with_capacity(by_id.len()),
             by_alias_id: HashMap::with_capacity(by_id.len()),
             parents: HashMap::with_capacity(by_id.len()),
+            by_policy: OnceLock::new(),
             by_id,
         };
         for group in index.by_id.values() {
@@ -299,6 +302,20 @@ impl Groups {
     pub fn by_alias(&self, mount_accessor: &str, name: &str) -> Option<&Arc<Group>> {
         let alias = (mount_accessor.to_owned(), fold_case(name));
         self.by_alias.get(&alias)
+    }
+
+    /// The groups that name a policy themselves, in the order of [`Self::all`].
+    pub fn with_policy(&self, policy: &str) -> &[Arc<Group>] {
+        let by_policy = self.by_policy.get_or_init(|| {
+            let mut by_policy: HashMap<String, Vec<Arc<Group>>> = HashMap::new();
+            for group in self.all() {
+                for name in group.policies.iter().collect::<BTreeSet<_>>() {
+                    by_policy.entry(name.clone()).or_default().push(group.clone());
+                }
+            }
+            by_policy
+        });
+        by_policy.get(policy).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// The groups that have a group as a member.
@@ -414,6 +431,27 @@ mod tests {
             groups.by_name("NAME OF G4").map(|group| group.id.as_str()),
             Some("g4")
         );
+    }
+
+    #[test]
+    fn each_group_with_a_policy_is_found_once() {
+        let with_policies = |id: &str, policies: &[&str]| {
+            Arc::new(Group {
+                id: id.to_owned(),
+                policies: policies.iter().map(|&name| name.to_owned()).collect(),
+                ..Group::default()
+            })
+        };
+        let holders = |groups: &Groups, policy: &str| ids(&Vec::from_iter(groups.with_policy(policy)));
+        let groups = Groups::default().with_groups([
+            with_policies("c", &["web", "db", "web"]),
+            with_policies("b", &["db"]),
+            with_policies("a", &["web"]),
+        ]);
+        assert_eq!(holders(&groups, "web"), ["a", "c"]);
+        assert!(holders(&groups, "other").is_empty());
+        let other_groups = groups.with_groups([with_policies("d", &["web"])]);
+        assert_eq!(holders(&other_groups, "web"), ["d"]);
     }
 
     #[test]

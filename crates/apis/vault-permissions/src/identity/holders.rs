@@ -6,7 +6,7 @@ use super::{
     group::Groups,
 };
 use conclave_api::AppState;
-use conclave_catalog::registry::{Page, Records};
+use conclave_catalog::registry::Page;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use std::sync::Arc;
@@ -20,13 +20,6 @@ pub struct EntitySummary {
     pub verified_name: String,
     pub policies: Vec<String>,
     pub aliases: Vec<AliasSummary>,
-}
-
-/// A group and its own policies.
-pub struct GroupSummary {
-    pub id: String,
-    pub name: String,
-    pub policies: Vec<String>,
 }
 
 /// An entity's name at one auth mount.
@@ -69,17 +62,6 @@ pub async fn entity_of_alias(
     let key = EntityKey::Alias { mount_accessor, name };
     let entity = entity::find(app, home, key, app.deadline()).await?;
     Ok(entity.map(|entity| entity.id.clone()))
-}
-
-/// All groups of a namespace.
-pub fn groups(records: &Records) -> Result<Vec<GroupSummary>, OperationError> {
-    let groups = Groups::load(records)?;
-    let summaries = groups.all().map(|group| GroupSummary {
-        id: group.id.clone(),
-        name: group.name.clone(),
-        policies: group.policies.clone(),
-    });
-    Ok(summaries.collect())
 }
 
 /// The name of each group, and the policies that it gives its members, including those of its ancestors.

@@ -23,6 +23,7 @@ use conclave_proto::{
 use conclave_service::{leases::Token, mounts::LocatedMount, operations::OperationError};
 use conclave_vault_permissions::identity::{
     entity::{self, EntityKey, SharedKey},
+    group::{Group, Groups},
     search_keys,
 };
 use conclave_vault_policy::Operation;
@@ -177,11 +178,22 @@ impl HolderSearch<'_> {
         }
         let registry = call.app.operations.registry();
         let records = registry.records(call.namespace_path(), call.deadline()).await?;
-        for group in identity::groups(&records)? {
+        let groups = Groups::load(&records)?;
+        let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl());
+        let may_read_all = acl.is_none_or(|acl| {
+            acl.allows_all_reads_below(namespace, "identity/group/id/")
+                || acl.allows_all_reads_below(namespace, "identity/group/name/")
+        });
+        // The unknown holders must not depend on who has the policy.
+        let candidates: Vec<&Arc<Group>> = match may_read_all {
+            true => groups.with_policy(&self.policy).iter().collect(),
+            false => groups.all().collect(),
+        };
+        for group in candidates {
             if !visibility::may_read_identity(call, kind, &group.id, &group.name) {
                 self.add_unknown(kind, None, DENIED);
             } else if group.policies.contains(&self.policy) {
-                self.add(new_holder(kind, group.name, Some(group.id)));
+                self.add(new_holder(kind, group.name.clone(), Some(group.id.clone())));
             }
         }
         Ok(())
