@@ -17,7 +17,9 @@ use conclave_types::{cache::BoundedCache, name::NamespacePath};
 use std::{
     any::{Any, TypeId},
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     io,
+    marker::PhantomData,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -48,6 +50,9 @@ pub struct Records {
     /// By the type of the value. Shared with earlier and later `Records` that have the same inputs.
     indexes: Mutex<BTreeMap<TypeId, Arc<Index>>>,
 }
+
+/// The sorted names of one kind. Indexes are found by their type, so each kind has its own.
+struct NamesOfKind<R>(Vec<String>, PhantomData<R>);
 
 #[derive(Clone, Copy)]
 struct Counter {
@@ -273,13 +278,17 @@ impl Records {
         self.by_name.get(&token).map(StoredRecord::record).transpose()
     }
 
-    /// The names of all records of a kind, in byte order.
+    /// The names of all records of a kind, in byte order. It visits other records only after one of this kind changed.
     pub fn names<R: Record>(&self) -> Vec<String> {
         const { assert!(!R::ARE_MANY, "use `Registry::page` for on-demand kinds") };
-        let records = self.of_kind(R::KIND).into_iter();
-        let mut names: Vec<String> = records.map(|record| record.name.clone()).collect();
-        names.sort_unstable();
-        names
+        let build = || {
+            let records = self.of_kind(R::KIND).into_iter();
+            let mut names: Vec<String> = records.map(|record| record.name.clone()).collect();
+            names.sort_unstable();
+            Ok::<_, Infallible>(NamesOfKind::<R>(names, PhantomData))
+        };
+        let Ok(index) = self.index_of(&[R::KIND], build);
+        index.0.clone()
     }
 
     /// The records that [`Self::names`] lists, in no order. Unlike [`Self::get`], it computes no HMAC.
@@ -387,7 +396,6 @@ mod tests {
     use conclave_cluster::model::NameHmac;
     use conclave_raft::codec;
     use conclave_seal::DecryptError;
-    use std::convert::Infallible;
     use zeroize::Zeroizing;
 
     fn record(kind: &str) -> StoredRecord {

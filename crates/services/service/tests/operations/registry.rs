@@ -114,6 +114,8 @@ async fn every_node_sees_acknowledged_changes() {
         set(&edge, &root(), "a", value).await.unwrap();
         for edge in [&edge, &other] {
             assert_eq!(rule(edge, "a").await.as_deref(), value);
+            let names = records(edge.operations.registry()).await.names::<Rule>();
+            assert_eq!(names, Vec::from_iter(value.map(|_| "a")));
         }
     }
     set(&other, &root(), "b", Some("x")).await.unwrap();
