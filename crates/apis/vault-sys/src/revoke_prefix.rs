@@ -38,7 +38,11 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<ApiResponse,
     // Starting a scan is a read barrier, so the list of mounts below is current too.
     let wrapping_scan = wrapping::scan(app, namespace, &directory).await?;
     let caller_lineage = token_lineage(app, call.bearer.token.as_ref())?;
-    let mut mounts = app.mounts.all(namespace, call.deadline()).await?;
+    let prefixes = vec![directory.clone()];
+    let mut mounts = app
+        .mounts
+        .overlapping(namespace, prefixes, call.deadline())
+        .await?;
     mounts.retain(|located_mount| {
         let auth = call.address.backends.for_engine(located_mount.mount.engine).auth;
         is_within(

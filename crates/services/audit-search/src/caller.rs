@@ -233,12 +233,14 @@ pub(crate) fn moved_auth_mounts(
     names: &BTreeSet<String>,
     directory: &MountDirectory,
 ) -> Vec<AuditGap> {
-    if directory.iter().any(|mount| mount.accessor == text) {
+    let mut other_mounts = directory
+        .auth_mounts()
+        .filter(|mount| !mount.has_all_paths && !names.contains(&mount.accessor))
+        .peekable();
+    // Such mounts are rare, so most searches need no scan of all mounts.
+    if other_mounts.peek().is_none() || directory.iter().any(|mount| mount.accessor == text) {
         return Vec::new();
     }
-    let other_mounts = directory
-        .auth_mounts()
-        .filter(|mount| !mount.has_all_paths && !names.contains(&mount.accessor));
     other_mounts
         .map(KnownMount::unknown_paths_gap)
         .take(MOUNT_NOTICES_MAX)

@@ -8,7 +8,7 @@ use conclave_proto::{
     tasks::{effective::RoleQuery, people::Application},
 };
 use conclave_service::{
-    mounts::{Engine, LocatedMount},
+    mounts::{Engine, LocatedMount, Namespace},
     operations::OperationError,
 };
 use conclave_vault::{
@@ -52,8 +52,8 @@ pub(super) struct Evaluator<'a> {
     pub(super) records: Arc<Records>,
     pub(super) groups: Arc<Groups>,
     pub(super) people: People<'a>,
-    /// The KV mounts of the namespace and of each descendant, in path order, whether or not the caller can see them.
-    kv_mounts: Vec<Vec<Arc<LocatedMount>>>,
+    /// The namespace and its descendants, in path order.
+    namespaces: Vec<Namespace>,
     pub(super) unknown: BTreeSet<String>,
     pub(super) auth_mounts: Vec<Arc<LocatedMount>>,
     /// By accessor, and by name if only one user or role was read.
@@ -99,6 +99,14 @@ fn member_id(group_id: &str) -> String {
     format!("MEMBER-OF-{group_id}")
 }
 
+/// A path within the namespace `top` that overlaps all of its mounts that a pattern reaches. `None` if it can reach none.
+fn mount_prefix<'a>(pattern: &'a str, top: &str) -> Option<&'a str> {
+    match pattern.strip_prefix(top) {
+        Some(rest) => rest.split(['*', '+']).next(),
+        None => PathScope::may_cover(pattern, top).then_some(""),
+    }
+}
+
 /// Marks the mounts that contain a pattern, or that its wildcards may cover. `mounts` is sorted by `path_of`.
 fn mark_reached<T>(mounts: &[T], path_of: impl Fn(&T) -> String, pattern: &str, is_reached: &mut [bool]) {
     for (slash, _) in pattern.match_indices('/') {
@@ -121,18 +129,15 @@ impl<'a> Evaluator<'a> {
             .records(&namespace.home, deadline)
             .await?;
         let auth_mounts = app.mounts.auth_mounts(namespace, deadline).await?;
-        let is_kv = |engine: Engine| matches!(engine, Engine::KvV1 | Engine::KvV2);
-        let mut kv_mounts = vec![app.mounts.of_type(namespace, is_kv, deadline).await?];
-        for descendant in app.mounts.namespaces(namespace, deadline).await? {
-            kv_mounts.push(app.mounts.of_type(&descendant, is_kv, deadline).await?);
-        }
+        let mut namespaces = app.mounts.namespaces(namespace, deadline).await?;
+        namespaces.insert(0, namespace.clone());
         let people = People::of(app, namespace).await?;
         Ok(Self {
             call,
             groups: Groups::load(&records)?,
             records,
             people,
-            kv_mounts,
+            namespaces,
             unknown: BTreeSet::new(),
             auth_mounts,
             login_policies: BTreeMap::new(),
@@ -156,15 +161,25 @@ impl<'a> Evaluator<'a> {
     /// The KV mounts that the caller can see and that one of the patterns may reach, by namespace and path.
     pub(super) async fn kv_mounts_of(&self, patterns: &[&str]) -> Result<Vec<Arc<LocatedMount>>, Unknown> {
         let mut visible_mounts = Vec::new();
-        for mounts in &self.kv_mounts {
-            let Some(first) = mounts.first() else { continue };
-            let top = first.namespace.path_of("");
-            let mut is_reached = vec![false; mounts.len()];
+        for namespace in &self.namespaces {
+            let top = namespace.path_of("");
+            let (mut own_patterns, mut prefixes) = (Vec::new(), Vec::new());
             for &pattern in patterns {
-                if pattern.starts_with(top.as_str()) || PathScope::may_cover(pattern, &top) {
-                    let path_of = |mount: &Arc<LocatedMount>| mount.namespace.path_of(&mount.path);
-                    mark_reached(mounts, path_of, pattern, &mut is_reached);
+                if let Some(prefix) = mount_prefix(pattern, &top) {
+                    own_patterns.push(pattern);
+                    prefixes.push(prefix.to_owned());
                 }
+            }
+            if prefixes.is_empty() {
+                continue;
+            }
+            let (app, deadline) = (&self.call.app, self.call.deadline());
+            let mut mounts = app.mounts.overlapping(namespace, prefixes, deadline).await?;
+            mounts.retain(|mount| matches!(mount.mount.engine, Engine::KvV1 | Engine::KvV2));
+            let mut is_reached = vec![false; mounts.len()];
+            for pattern in own_patterns {
+                let path_of = |mount: &Arc<LocatedMount>| mount.namespace.path_of(&mount.path);
+                mark_reached(&mounts, path_of, pattern, &mut is_reached);
             }
             self.check_time().await?;
             for (index, mount) in mounts.iter().enumerate() {
@@ -476,6 +491,21 @@ impl<'a> Evaluator<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mount_prefix_is_relative_to_its_namespace() {
+        for (pattern, top, expected) in [
+            ("kv/data/a", "", Some("kv/data/a")),
+            ("eu/kv-*", "eu/", Some("kv-")),
+            ("eu/+/data/*", "eu/", Some("")),
+            ("+/kv/*", "eu/", Some("")),
+            ("e*", "eu/", Some("")),
+            ("eu", "eu/", None),
+            ("us/*", "eu/", None),
+        ] {
+            assert_eq!(mount_prefix(pattern, top), expected, "{pattern}");
+        }
+    }
 
     #[test]
     fn the_search_for_reached_mounts_agrees_with_a_scan() {
