@@ -18,9 +18,8 @@ use conclave_proto::{
     audit_search::{AuditSearchPage, AuditSearchRequest},
     messages::{AuditEntry, AuditLimit, AuditList, AuditListRequest, ErrorCode},
 };
-use conclave_service::mounts::{Engine, LocatedMount, Mount, Namespace};
+use conclave_service::mounts::{Engine, Mount, MountMap, Namespace};
 use conclave_types::name::{FullName, SecretName, StorePath};
-use std::{collections::HashMap, sync::Arc};
 
 /// The default number of entries per page.
 const DEFAULT_LIMIT: usize = 100;
@@ -95,7 +94,7 @@ fn to_search(request: &AuditListRequest) -> AuditSearchRequest {
 
 /// The name of a store's mount in canonical URIs, given the root namespace's mounts by accessor. Only KV version 2 mounts
 /// whose path has one segment have one.
-fn uri_mount(root_mounts: &HashMap<String, Arc<LocatedMount>>, store: &StorePath) -> Option<String> {
+fn uri_mount(root_mounts: &MountMap, store: &StorePath) -> Option<String> {
     // Only the default mount's store is not named by its accessor.
     let mount = if *store == StorePath::setec() {
         root_mounts.get(&Mount::default_mount().accessor)?

@@ -10,7 +10,9 @@ use conclave_service::{
     mounts::{Engine, LocatedMount, Mount, Namespace},
     operations::{
         OperationError,
-        history::{ChangedObject, DecryptedEvent, HistoryCursor, HistoryReader, HistorySelection},
+        history::{
+            ChangedObject, DecryptedEvent, HistoryCursor, HistoryReader, HistoryRows, HistorySelection,
+        },
     },
 };
 use conclave_types::{calendar::to_date_ms, plaintext, time::format_time_ms};
@@ -86,9 +88,14 @@ impl PastReader<'_> {
         let (runtime, mut gaps) = (Handle::current(), Vec::new());
         let (mut cursor, mut record_count) = (None, 0);
         loop {
-            let stretch = self
-                .reader
-                .read(selection, cursor, STRETCH_RECORDS, None, self.app.deadline());
+            let stretch = self.reader.read(
+                selection,
+                HistoryRows::all(),
+                cursor,
+                STRETCH_RECORDS,
+                None,
+                self.app.deadline(),
+            );
             let stretch = runtime.block_on(stretch)?;
             let unreadable_ms = stretch
                 .unreadable_ms

@@ -86,6 +86,11 @@ pub trait AdmittedToken: Send + Sync {
         Box::pin(async { Ok(Box::new(|_: &NamespacePath| vec![String::new()]) as Box<MountPrefixes>) })
     }
 
+    /// Narrows the search for the paths that [`Self::readable_paths`] accepts. Apart from case, each starts with one of these.
+    fn rule_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
+        Box::pin(async { Ok(Box::new(|_: &NamespacePath| vec![String::new()]) as Box<MountPrefixes>) })
+    }
+
     /// Like [`Self::retain_usable`], and also keeps the mounts of the namespaces whose mounts the token may list.
     fn retain_known<'a>(
         &'a self,

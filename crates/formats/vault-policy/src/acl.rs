@@ -318,6 +318,14 @@ impl Acl {
     /// Paths within a namespace that narrow the search for mounts: if [`Self::has_capability_below`] accepts a mount, then its
     /// path starts with one of them, or one of them starts with its path.
     pub fn mount_prefixes(&self, namespace: &NamespacePath) -> Vec<String> {
+        let prefixes = self.rule_prefixes(namespace).into_iter();
+        prefixes
+            .map(|prefix| case_folding::unfolded_mount_prefix(&prefix).to_owned())
+            .collect()
+    }
+
+    /// Paths within a namespace. Apart from case, each path with a capability starts with one of them.
+    pub fn rule_prefixes(&self, namespace: &NamespacePath) -> Vec<String> {
         let AclKind::Ruled(rules) = &self.0 else {
             return vec![String::new()];
         };
@@ -326,8 +334,7 @@ impl Acl {
         for rules in [rules].into_iter().chain(rules.case_folded_index.as_deref()) {
             for (literal, rule) in rules.rules_for_directory(&top) {
                 if !rule.capabilities().is_empty() {
-                    let prefix = literal.strip_prefix(&*top).unwrap_or_default();
-                    prefixes.push(case_folding::unfolded_mount_prefix(prefix).to_owned());
+                    prefixes.push(literal.strip_prefix(&*top).unwrap_or_default().to_owned());
                 }
             }
         }

@@ -6,7 +6,7 @@ use conclave_proto::{
     printed_name,
 };
 use conclave_service::{
-    mounts::{DeletedMount, Engine, LocatedMount, Mounts, Namespace, is_key_store},
+    mounts::{DeletedMount, Engine, LocatedMount, MountMap, Mounts, Namespace, is_key_store},
     operations::{OperationError, Operations},
 };
 use conclave_types::{
@@ -52,6 +52,8 @@ pub struct KnownMount {
 #[derive(Default)]
 pub struct MountDirectory {
     by_store: BTreeMap<StorePath, KnownMount>,
+    /// The stores of the current mounts, by full path.
+    current_stores: BTreeMap<String, StorePath>,
     /// The stores of the auth mounts.
     auth_stores: BTreeSet<StorePath>,
     /// The stores of the mounts that ever had a window for repeated reads.
@@ -75,7 +77,7 @@ struct DirectorySource {
 struct NamespaceSource {
     namespace: Namespace,
     /// The mount table's own map, which every change of a mount replaces. This reference keeps its address from being reused.
-    mounts: Arc<HashMap<String, Arc<LocatedMount>>>,
+    mounts: Arc<MountMap>,
     /// The accessors of the identity mounts that have a key.
     identities_with_keys: Vec<String>,
 }
@@ -278,6 +280,10 @@ impl MountDirectory {
                 live: None,
             });
         }
+        let current_mounts = directory.iter().filter(|mount| !mount.is_deleted);
+        directory.current_stores = current_mounts
+            .map(|mount| (mount.full_path(), mount.store.clone()))
+            .collect();
         Ok(directory)
     }
 
@@ -307,7 +313,7 @@ impl MountDirectory {
     }
 
     /// The storage paths of all current and deleted namespaces.
-    pub(crate) fn homes(&self) -> &BTreeSet<NamespacePath> {
+    pub fn homes(&self) -> &BTreeSet<NamespacePath> {
         &self.homes
     }
 
@@ -319,6 +325,13 @@ impl MountDirectory {
     /// All mounts, including auth methods and the built-in ones.
     pub fn iter(&self) -> impl Iterator<Item = &KnownMount> {
         self.by_store.values()
+    }
+
+    /// The current mounts whose full path starts with `prefix`, in path order.
+    pub fn current_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a KnownMount> {
+        let entries = self.current_stores.range(prefix.to_owned()..);
+        let entries = entries.take_while(move |(path, _)| path.starts_with(prefix));
+        entries.filter_map(|(_, store)| self.get(store))
     }
 
     /// The mount of a store.

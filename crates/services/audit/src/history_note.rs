@@ -17,7 +17,7 @@ pub struct NoteContent {
 }
 
 /// A step's change of a configuration record. The fields are those of `HistoryView` and `ConfigurationEvent`.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 pub struct ObjectChange<Difference = ObjectDifference> {
     /// The storage path of its namespace.
     pub namespace: String,
@@ -30,6 +30,25 @@ pub struct ObjectChange<Difference = ObjectDifference> {
     pub state: String,
     pub summary: String,
     pub difference: Difference,
+}
+
+impl<Difference> ObjectChange<Difference> {
+    /// The second path of an object whose `path` has its ID.
+    pub fn path_by_name(&self) -> Option<String> {
+        match self.kind.as_str() {
+            "group" => Some(format!("identity/group/name/{}", self.name)),
+            "person" => Some(format!("identity/entity/name/{}", self.name)),
+            _ => None,
+        }
+    }
+}
+
+impl ObjectChange {
+    /// The IDs and names of the subgroups that a group lost.
+    pub fn removed_subgroups(&self) -> impl Iterator<Item = (&String, &String)> {
+        let subgroups = self.difference.members.get("member_group_ids");
+        subgroups.into_iter().flat_map(|subgroups| &subgroups.removed)
+    }
 }
 
 /// A change without the object's contents, which are most of the cost of decoding it.

@@ -2,13 +2,13 @@
 
 use super::{
     Engine, LocatedMount, Mount, Mounts, Namespace, NamespaceRecord,
-    table::{DEFAULT_MOUNT_PATH, DefaultMountMarker, MountTable},
+    table::{DEFAULT_MOUNT_PATH, DefaultMountMarker, MountMap, MountTable},
 };
 use conclave_cluster::command::Precondition;
 use conclave_identity::PreconditionGranularity;
 use conclave_operations::operations::OperationError;
 use futures::future::BoxFuture;
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// A resolved path.
@@ -255,7 +255,7 @@ impl Mounts {
         namespace: &Namespace,
         deadline: Instant,
     ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-        Ok(self.table(namespace, deadline).await?.public().to_vec())
+        Ok(self.table(namespace, deadline).await?.public())
     }
 
     /// All mounts of a namespace by accessor, from this node's applied state. The map is shared, not copied.
@@ -263,7 +263,7 @@ impl Mounts {
         &self,
         namespace: &Namespace,
         deadline: Instant,
-    ) -> Result<Arc<HashMap<String, Arc<LocatedMount>>>, OperationError> {
+    ) -> Result<Arc<MountMap>, OperationError> {
         Ok(self.table(namespace, deadline).await?.by_accessor().clone())
     }
 

@@ -59,6 +59,7 @@ pub use removed::{RECOVERY_PERIOD, RestorableMount};
 pub use removed_namespaces::RestorableNamespace;
 pub use role_certificates::RoleCertificates;
 pub use sweep::sweep;
+pub use table::MountMap;
 pub use unchanged::{KvMountPath, MountUnchanged, ResolvedPath};
 
 use conclave_cluster::node::Cluster;

@@ -3,11 +3,8 @@
 use super::{BUILT_IN_MOUNTS, Engine, LocatedMount, Mount, Namespace, NamespaceRecord};
 use conclave_catalog::registry::{ChangedRecord, CorruptRecordError, Record, Records};
 use conclave_cluster::{command::Precondition, model::LeaseId};
-use std::{
-    collections::{BTreeMap, HashMap},
-    ops::Bound,
-    sync::{Arc, OnceLock},
-};
+use rpds::RedBlackTreeMapSync;
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use zeroize::Zeroizing;
 
 /// The mounts and child namespaces of a namespace.
@@ -17,46 +14,67 @@ pub(super) struct MountTable {
     /// The anchor that the mounts' copies of the namespace have. A restored namespace has the same records and a new anchor.
     anchor: Option<LeaseId>,
     namespaces: Arc<BTreeMap<String, Namespace>>,
-    mounts: Arc<MountMaps>,
+    mounts: MountMaps,
 }
 
-/// The mounts of a namespace. Every change of a mount replaces them, so the secondary maps are built on first use.
-#[derive(Default)]
+/// Mounts by path or by accessor. A changed copy shares the other entries.
+pub type MountMap = RedBlackTreeMapSync<String, Arc<LocatedMount>>;
+
+/// The mounts of a namespace. All maps but `by_accessor` are by path.
+#[derive(Clone, Default)]
 struct MountMaps {
-    /// Its keys are shared, so that a copy allocates little.
-    by_path: BTreeMap<Arc<str>, Arc<LocatedMount>>,
-    by_accessor: OnceLock<Arc<HashMap<String, Arc<LocatedMount>>>>,
-    by_type: OnceLock<Vec<MountsOfType>>,
-    public: OnceLock<Vec<Arc<LocatedMount>>>,
-}
-
-/// The mounts of one type, in path order.
-struct MountsOfType {
-    engine: Engine,
-    mounts: Vec<Arc<LocatedMount>>,
+    by_path: MountMap,
+    by_accessor: Arc<MountMap>,
+    by_type: Vec<(Engine, MountMap)>,
+    public: MountMap,
 }
 
 impl MountMaps {
-    fn new(by_path: BTreeMap<Arc<str>, Arc<LocatedMount>>) -> Arc<Self> {
-        Arc::new(Self {
-            by_path,
-            ..Self::default()
-        })
+    /// Adds a mount, or replaces the one at its path.
+    fn insert(&mut self, namespace: &Namespace, path: &str, mount: Arc<Mount>) {
+        self.remove(path);
+        let located_mount = Arc::new(LocatedMount {
+            namespace: namespace.clone(),
+            path: path.to_owned(),
+            mount: mount.clone(),
+        });
+        let add = |map: &mut MountMap, key: &str| map.insert_mut(key.to_owned(), located_mount.clone());
+        add(&mut self.by_path, path);
+        add(Arc::make_mut(&mut self.by_accessor), &mount.accessor);
+        add(self.of_engine(mount.engine), path);
+        if mount.config.listing_visibility == "unauth" {
+            add(&mut self.public, path);
+        }
     }
 
-    fn group_by_type(&self) -> Vec<MountsOfType> {
-        let mut groups: Vec<MountsOfType> = Vec::new();
-        for located_mount in self.by_path.values() {
-            let engine = located_mount.mount.engine;
-            match groups.iter().position(|group| group.engine == engine) {
-                Some(position) => groups[position].mounts.push(located_mount.clone()),
-                None => groups.push(MountsOfType {
-                    engine,
-                    mounts: vec![located_mount.clone()],
-                }),
-            }
+    fn remove(&mut self, path: &str) {
+        let Some(mount) = self
+            .by_path
+            .get(path)
+            .map(|located_mount| located_mount.mount.clone())
+        else {
+            return;
+        };
+        self.by_path.remove_mut(path);
+        self.of_engine(mount.engine).remove_mut(path);
+        self.public.remove_mut(path);
+        // A moved mount may already be at its new path.
+        let by_accessor = Arc::make_mut(&mut self.by_accessor);
+        if by_accessor
+            .get(&mount.accessor)
+            .is_some_and(|current| current.path == path)
+        {
+            by_accessor.remove_mut(&mount.accessor);
         }
-        groups
+    }
+
+    fn of_engine(&mut self, engine: Engine) -> &mut MountMap {
+        let position = self.by_type.iter().position(|(other, _)| *other == engine);
+        let position = position.unwrap_or_else(|| {
+            self.by_type.push((engine, MountMap::default()));
+            self.by_type.len() - 1
+        });
+        &mut self.by_type[position].1
     }
 }
 
@@ -130,15 +148,8 @@ impl MountTable {
     }
 
     fn build(records: &Records, namespace: &Namespace) -> Result<Self, CorruptRecordError> {
-        let mut mounts = BTreeMap::new();
-        let mut lay = |path: &str, mount: Arc<Mount>| {
-            let located_mount = LocatedMount {
-                namespace: namespace.clone(),
-                path: path.to_owned(),
-                mount,
-            };
-            mounts.insert(Arc::<str>::from(path), Arc::new(located_mount));
-        };
+        let mut mounts = MountMaps::default();
+        let mut lay = |path: &str, mount: Arc<Mount>| mounts.insert(namespace, path, mount);
         for (path, engine) in BUILT_IN_MOUNTS {
             lay(path, Mount::new_built_in(engine, namespace).into());
         }
@@ -160,7 +171,7 @@ impl MountTable {
             precondition: records.unchanged(),
             anchor: namespace.anchor,
             namespaces: namespaces.into(),
-            mounts: MountMaps::new(mounts),
+            mounts,
         })
     }
 
@@ -174,25 +185,18 @@ impl MountTable {
         if self.anchor != namespace.anchor || changes.iter().any(|change| is_initial(&change.path)) {
             return None;
         }
-        let mut by_path = self.mounts.by_path.clone();
+        let mut mounts = self.mounts.clone();
         for MountChange { path, mount } in changes {
-            let Some(mount) = mount else {
-                by_path.remove(path.as_str());
-                continue;
-            };
-            let key = Arc::<str>::from(path.as_str());
-            let located_mount = LocatedMount {
-                namespace: namespace.clone(),
-                path,
-                mount,
-            };
-            by_path.insert(key, Arc::new(located_mount));
+            match mount {
+                Some(mount) => mounts.insert(namespace, &path, mount),
+                None => mounts.remove(&path),
+            }
         }
         Some(Self {
             precondition: self.precondition,
             anchor: self.anchor,
             namespaces: self.namespaces.clone(),
-            mounts: MountMaps::new(by_path),
+            mounts,
         })
     }
 
@@ -263,32 +267,19 @@ impl MountTable {
     }
 
     /// The mounts with `listing_visibility=unauth`, in path order.
-    pub(super) fn public(&self) -> &[Arc<LocatedMount>] {
-        self.mounts.public.get_or_init(|| {
-            self.mounts()
-                .filter(|located_mount| located_mount.mount.config.listing_visibility == "unauth")
-                .cloned()
-                .collect()
-        })
+    pub(super) fn public(&self) -> Vec<Arc<LocatedMount>> {
+        self.mounts.public.values().cloned().collect()
     }
 
     /// All mounts by accessor.
-    pub(super) fn by_accessor(&self) -> &Arc<HashMap<String, Arc<LocatedMount>>> {
-        self.mounts.by_accessor.get_or_init(|| {
-            let entries = self
-                .mounts()
-                .map(|located_mount| (located_mount.mount.accessor.clone(), located_mount.clone()));
-            Arc::new(entries.collect())
-        })
+    pub(super) fn by_accessor(&self) -> &Arc<MountMap> {
+        &self.mounts.by_accessor
     }
 
     /// The mounts whose type `is_match` selects, in path order. It does not visit the others.
     pub(super) fn of_type(&self, is_match: impl Fn(Engine) -> bool) -> Vec<Arc<LocatedMount>> {
-        let groups = self.mounts.by_type.get_or_init(|| self.mounts.group_by_type());
-        let mut mounts = Vec::new();
-        for group in groups.iter().filter(|group| is_match(group.engine)) {
-            mounts.extend_from_slice(&group.mounts);
-        }
+        let groups = self.mounts.by_type.iter().filter(|(engine, _)| is_match(*engine));
+        let mut mounts = Vec::from_iter(groups.flat_map(|(_, group)| group.values()).cloned());
         mounts.sort_by(|a, b| a.path.cmp(&b.path));
         mounts
     }
@@ -313,7 +304,8 @@ mod tests {
     use std::cell::Cell;
 
     fn table(paths: &[&str]) -> MountTable {
-        let mounted = |path: &&str| {
+        let mut mounts = MountMaps::default();
+        for path in paths {
             let engine = match *path {
                 "auth/approle/" => Engine::Approle,
                 _ if path.ends_with("v1/") => Engine::KvV1,
@@ -323,13 +315,8 @@ mod tests {
             if path.contains("public") {
                 mount.config.listing_visibility = "unauth".to_owned();
             }
-            let mounted = LocatedMount {
-                namespace: Namespace::root(),
-                path: (*path).to_owned(),
-                mount: mount.into(),
-            };
-            (Arc::<str>::from(*path), Arc::new(mounted))
-        };
+            mounts.insert(&Namespace::root(), path, mount.into());
+        }
         MountTable {
             precondition: Precondition::Unchanged {
                 secret: conclave_cluster::model::SecretId([0; 16]),
@@ -337,7 +324,7 @@ mod tests {
             },
             anchor: None,
             namespaces: Arc::default(),
-            mounts: MountMaps::new(paths.iter().map(mounted).collect()),
+            mounts,
         }
     }
 
@@ -399,50 +386,43 @@ mod tests {
     }
 
     #[test]
-    fn an_update_allocates_only_the_changed_mounts() {
-        let (earlier, root) = (table(&["a/", "b/", "c/", "d/"]), Namespace::root());
-        let change = |path: &str, is_added: bool| MountChange {
+    fn an_update_changes_every_map_of_only_the_copy() {
+        let paths =
+            |mounts: Vec<Arc<LocatedMount>>| Vec::from_iter(mounts.iter().map(|mount| mount.path.clone()));
+        let (earlier, root) = (table(&["a/", "b-v1/", "public/", "public2/"]), Namespace::root());
+        let moved_mount = earlier.mount("public/").unwrap().mount.clone();
+        let change = |path: &str, mount: Option<Arc<Mount>>| MountChange {
             path: path.to_owned(),
-            mount: is_added.then(|| Arc::new(Mount::new(Engine::KvV2))),
+            mount,
         };
+        // A move can add the new path before it removes the old one.
         let changes = vec![
-            change("b/", false),
-            change("c/", false),
-            change("c/", true),
-            change("e/", true),
+            change("b-v1/", None),
+            change("public2/", Some(Mount::new(Engine::KvV1).into())),
+            change("moved/", Some(moved_mount)),
+            change("public/", None),
         ];
         let later = earlier.updated(&root, changes).unwrap();
-        let mounts = later.mounts();
-        let is_shared: Vec<(&str, bool)> = mounts
-            .map(|mount| (mount.path.as_str(), Arc::strong_count(mount) == 2))
-            .collect();
-        assert_eq!(
-            is_shared,
-            [("a/", true), ("c/", false), ("d/", true), ("e/", false)]
-        );
+        for (table, all, public, version_1) in [
+            (&earlier, "a/ b-v1/ public/ public2/", "public/ public2/", "b-v1/"),
+            (&later, "a/ moved/ public2/", "moved/", "public2/"),
+        ] {
+            assert_eq!(paths(table.with_prefix("")).join(" "), all);
+            assert_eq!(paths(table.public()).join(" "), public);
+            assert_eq!(paths(table.of_type(|engine| engine == Engine::KvV1)), [version_1]);
+            assert_eq!(table.by_accessor().size(), table.mounts().count());
+            for mount in table.mounts() {
+                assert!(Arc::ptr_eq(&table.by_accessor()[&mount.mount.accessor], mount));
+            }
+        }
+        assert!(Arc::ptr_eq(
+            earlier.mount("a/").unwrap(),
+            later.mount("a/").unwrap()
+        ));
+        assert!(!Arc::ptr_eq(earlier.by_accessor(), later.by_accessor()));
         for path in [DEFAULT_MOUNT_PATH, "auth/token/"] {
-            assert!(earlier.updated(&root, vec![change(path, false)]).is_none());
+            assert!(earlier.updated(&root, vec![change(path, None)]).is_none());
         }
-    }
-
-    #[test]
-    fn the_list_of_public_mounts_is_built_once() {
-        let table = table(&["a/", "auth/approle/", "auth/public/", "public/"]);
-        let mounts = table.public();
-        let paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
-        assert_eq!(paths, ["auth/public/", "public/"]);
-        assert!(std::ptr::eq(mounts, table.public()));
-    }
-
-    #[test]
-    fn the_map_of_accessors_is_built_once() {
-        let table = table(&["a/", "auth/approle/"]);
-        let first = table.by_accessor().clone();
-        assert_eq!(first.len(), 2);
-        for located_mount in table.mounts() {
-            assert_eq!(first[&located_mount.mount.accessor].path, located_mount.path);
-        }
-        assert!(Arc::ptr_eq(&first, table.by_accessor()));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Namespaces and mounts, re-exported from [`conclave_mounts`] and [`conclave_operations::mounts`].
 
 pub use conclave_mounts::{
-    AuthCleanUpHook, DeletedMount, KvMountPath, MountUnchanged, Mounts, PathResolution, RECOVERY_PERIOD,
-    ResolvedPath, RestorableMount, RestorableNamespace, RoleCertificates, check_mount_path,
+    AuthCleanUpHook, DeletedMount, KvMountPath, MountMap, MountUnchanged, Mounts, PathResolution,
+    RECOVERY_PERIOD, ResolvedPath, RestorableMount, RestorableNamespace, RoleCertificates, check_mount_path,
     stored_namespaces,
 };
 pub use conclave_operations::mounts::{

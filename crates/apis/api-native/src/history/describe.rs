@@ -52,18 +52,16 @@ impl Locations {
         Ok(Self { mounts })
     }
 
-    /// The present mounts that match, and in which the caller has a permission.
+    /// The present mounts at a full path or, unless `is_exact`, below it, in which the caller has a permission.
     pub(super) async fn usable_mounts(
         &self,
         call: &Call,
-        is_match: impl Fn(&KnownMount) -> bool,
+        path: &str,
+        is_exact: bool,
     ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-        let mut mounts = Vec::from_iter(
-            self.mounts
-                .iter()
-                .filter(|mount| is_match(mount))
-                .filter_map(|mount| mount.live.clone()),
-        );
+        let mounts = self.mounts.current_below(path);
+        let mounts = mounts.take_while(|mount| !is_exact || mount.full_path() == path);
+        let mut mounts = Vec::from_iter(mounts.filter_map(|mount| mount.live.clone()));
         retain_usable(call, &mut mounts).await?;
         Ok(mounts)
     }

@@ -32,7 +32,7 @@ use std::{
 
 const GROUP_BY_ID: &str = "identity/group/id/";
 const GROUP_BY_NAME: &str = "identity/group/name/";
-const KINDS: [&str; 10] = [
+pub(super) const KINDS: [&str; 10] = [
     "policy",
     "password policy",
     "group",
@@ -46,12 +46,14 @@ const KINDS: [&str; 10] = [
 ];
 
 pub(super) struct EventFilter<'a> {
-    call: &'a Call,
-    query: &'a HistoryQuery,
-    locations: &'a Locations,
+    pub(super) call: &'a Call,
+    pub(super) query: &'a HistoryQuery,
+    pub(super) locations: &'a Locations,
     pub(super) selection: HistorySelection,
+    /// The store that the query selects, if it exists.
+    pub(super) store: Option<StorePath>,
     /// `None` if the caller has `audit`, and so sees everything.
-    restriction: Option<Restriction<'a>>,
+    pub(super) restriction: Option<Restriction<'a>>,
     /// See [`conclave_proto::history::HistoryPage::has_hidden_events`]. It must not confirm a name that the caller guesses.
     pub(super) has_hidden_events: bool,
     /// See [`conclave_proto::history::HistoryPage::hidden_parents`].
@@ -59,7 +61,7 @@ pub(super) struct EventFilter<'a> {
 }
 
 /// What a caller without `audit` may see.
-struct Restriction<'a> {
+pub(super) struct Restriction<'a> {
     is_readable: Arc<PathFilter>,
     /// The decisions about secrets so far.
     visible_secrets: BTreeMap<FullName, bool>,
@@ -67,7 +69,7 @@ struct Restriction<'a> {
     own_namespace: Option<String>,
     /// Whether the query selects a mount in which the caller has a permission. Hidden events elsewhere then do not count either.
     has_usable_mount: bool,
-    path_query: Option<PathQuery<'a>>,
+    pub(super) path_query: Option<PathQuery<'a>>,
 }
 
 /// Rejects a malformed query, before it is audited.
@@ -112,10 +114,9 @@ impl<'a> EventFilter<'a> {
             .configuration
             .as_ref()
             .and_then(|filter| filter.object.as_deref());
-        let name_key = query
-            .secrets
-            .as_ref()
-            .map(|filter| name_key(call, filter, locations, is_restricted));
+        let secrets = query.secrets.as_ref();
+        let store = secrets.and_then(|filter| store_of(filter, locations));
+        let name_key = secrets.map(|filter| name_key(call, filter, store.as_ref(), is_restricted));
         let selection = HistorySelection {
             lanes: match (&query.secrets, &query.configuration) {
                 (Some(_), _) => &[HistoryLane::Secrets],
@@ -150,7 +151,7 @@ impl<'a> EventFilter<'a> {
         if let Some(filter) = query.configuration.as_ref().filter(|_| is_restricted) {
             if let (Some(namespace), Some(mount)) = (namespace, &filter.mount) {
                 let path = full_path(namespace, mount);
-                let mounts = locations.usable_mounts(call, |mount| mount.full_path() == path);
+                let mounts = locations.usable_mounts(call, &path, true);
                 has_usable_mount = !mounts.await?.is_empty();
             }
             path_query = PathQuery::new(call, filter, locations).await?;
@@ -160,6 +161,7 @@ impl<'a> EventFilter<'a> {
             query,
             locations,
             selection,
+            store,
             restriction: is_readable.map(|is_readable| Restriction {
                 is_readable: is_readable.into(),
                 visible_secrets: BTreeMap::new(),
@@ -175,13 +177,21 @@ impl<'a> EventFilter<'a> {
     /// Selects the objects whose events can no longer affect the page. Once `has_hidden_events` is set, those are all hidden
     /// ones except groups, which can add to `hidden_parents`.
     pub(super) fn skipped_objects(&self) -> Option<Arc<OutlineFilter>> {
-        let restriction = self.restriction.as_ref().filter(|_| self.has_hidden_events)?;
-        let (is_readable, locations) = (restriction.is_readable.clone(), self.locations.clone());
-        let is_skipped: Arc<OutlineFilter> = Arc::new(move |object: &ObjectOutline| {
-            !object.path.starts_with(GROUP_BY_ID)
-                && !may_read_object(object, &locations.of_object(object), &*is_readable)
-        });
-        Some(is_skipped)
+        let is_hidden = self.hidden_objects().filter(|_| self.has_hidden_events)?;
+        Some(Arc::new(move |object: &ObjectOutline| {
+            !object.path.starts_with(GROUP_BY_ID) && is_hidden(object)
+        }))
+    }
+
+    /// Selects the objects that a restricted caller may not read.
+    pub(super) fn hidden_objects(&self) -> Option<Arc<OutlineFilter>> {
+        let (is_readable, locations) = (
+            self.restriction.as_ref()?.is_readable.clone(),
+            self.locations.clone(),
+        );
+        Some(Arc::new(move |object: &ObjectOutline| {
+            !may_read_object(object, &locations.of_object(object), &*is_readable)
+        }))
     }
 
     /// Applies the conditions that the selection could not, and removes the names that the caller may not read.
@@ -331,10 +341,8 @@ impl<'a> EventFilter<'a> {
         let path_query = restriction.path_query.as_ref();
         self.has_hidden_events |=
             counts_if_hidden || path_query.is_some_and(|query| query.may_be_replaced_by(object, is_selected));
-        if let Some(parent_id) = object.path.strip_prefix(GROUP_BY_ID)
-            && let Some(groups) = object.difference.members.get("member_group_ids")
-        {
-            for (id, name) in &groups.removed {
+        if let Some(parent_id) = object.path.strip_prefix(GROUP_BY_ID) {
+            for (id, name) in object.removed_subgroups() {
                 if is_readable(&format!("{GROUP_BY_ID}{id}"))
                     || is_readable(&format!("{GROUP_BY_NAME}{name}"))
                 {
@@ -356,38 +364,35 @@ fn may_read_object<Difference>(
     let Some(namespace) = location.namespace else {
         return false;
     };
-    let path_by_name = match object.kind.as_str() {
-        "group" => Some(format!("{GROUP_BY_NAME}{}", object.name)),
-        "person" => Some(format!("identity/entity/name/{}", object.name)),
-        _ => None,
-    };
+    let path_by_name = object.path_by_name();
     let mut paths = location.path.iter().chain(&path_by_name);
     paths.any(|path| is_readable(namespace, path.as_str()))
+}
+
+fn store_of(filter: &SecretFilter, locations: &Locations) -> Option<StorePath> {
+    let location = Location::new(
+        filter.location.namespace.as_deref(),
+        filter.location.mount.as_deref(),
+    );
+    if location.is_default() {
+        return Some(StorePath::setec());
+    }
+    let path = location.to_string();
+    let mount = locations.mounts.current_below(&path).next()?;
+    (location_of(mount).is_some() && mount.full_path() == path).then(|| mount.store.clone())
 }
 
 /// The name key of the filter's secret or store. Only an auditor learns that its mount does not exist.
 fn name_key(
     call: &Call,
     filter: &SecretFilter,
-    locations: &Locations,
+    store: Option<&StorePath>,
     is_restricted: bool,
 ) -> Result<NameKey, NativeError> {
-    let location = Location::new(
-        filter.location.namespace.as_deref(),
-        filter.location.mount.as_deref(),
-    );
-    let store = if location.is_default() {
-        Some(StorePath::setec())
-    } else {
-        let (path, mut mounts) = (location.to_string(), locations.mounts.iter());
-        let mount = mounts
-            .find(|mount| !mount.is_deleted && location_of(mount).is_some() && mount.full_path() == path);
-        mount.map(|mount| mount.store.clone())
-    };
     let keyring = call.app.sealer.keyring().map_err(OperationError::from)?;
     match (store, parse_name(filter)?) {
         (Some(store), Some(name)) => Ok(keyring.name_key(&store.secret(name))),
-        (Some(store), None) => Ok(keyring.store_name_key(&store)),
+        (Some(store), None) => Ok(keyring.store_name_key(store)),
         (None, _) if is_restricted => Ok(NameKey {
             namespace: NameHmac::NONE,
             store: NameHmac::NONE,

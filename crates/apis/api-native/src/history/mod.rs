@@ -3,12 +3,14 @@
 //! | module | purpose |
 //! |---|---|
 //! | `filter` | checks a query, and decides which events it selects and the caller may see |
+//! | `lookup` | chooses the keys by which the index finds those events |
 //! | `describe` | converts an event to its wire form, with today's paths |
 //! | `page` | groups events into the changes of one page |
 //! | `replacement` | tells a restricted caller that a mount or namespace may have been replaced |
 
 mod describe;
 mod filter;
+mod lookup;
 mod page;
 mod replacement;
 
@@ -18,17 +20,20 @@ use crate::{
 };
 use conclave_api::past::unreadable_gap;
 use conclave_proto::history::{HistoryPage, HistoryQuery, HistoryRetention};
+use conclave_service::operations::history::HistoryRows;
 use describe::Locations;
 use filter::EventFilter;
 use page::PageBuilder;
 
-/// One request examines at most this many records, or this many bytes of notes. Neither depends on which events are
+/// One request examines at most this many records, or this many bytes of notes. Neither depends on which hidden events are
 /// selected, so where a page ends reveals no name that the caller may not see.
 const EXAMINED_RECORDS_MAX: usize = 50_000;
 const EXAMINED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A restricted caller who sets no limit does not wait for a full page. It ends once it has a change, and the latest stretches
 /// had this many records and added nothing. That depends only on visible events and on the number of records.
 const UNLISTED_RECORDS_MAX: usize = 3_000;
+/// After this many records in a row that add nothing, the index finds the others.
+const RECORDS_BEFORE_LOOKUP: usize = 256;
 /// Stretches double in size between these numbers of records, so that a short page decrypts little.
 const STRETCH_RECORDS_MIN: usize = 128;
 const STRETCH_RECORDS_MAX: usize = 4096;
@@ -48,10 +53,19 @@ pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
     let (mut record_count, mut note_bytes, mut stretch_records) = (0, 0, STRETCH_RECORDS_MIN);
     let may_end_early = reader.is_restricted && query.limit.is_none() && query.secrets.is_none();
     let mut unlisted_records = 0;
+    // Fewer events matter once the page is known to have hidden ones, so that leads to another lookup.
+    let (mut rows, mut looked_up_with) = (HistoryRows::all(), None);
     'page: loop {
+        if unlisted_records >= RECORDS_BEFORE_LOOKUP && looked_up_with != Some(filter.has_hidden_events) {
+            looked_up_with = Some(filter.has_hidden_events);
+            if let Some(lookup) = filter.lookup().await? {
+                rows = reader.look_up(lookup, app.deadline()).await?.unwrap_or(rows);
+            }
+        }
         let is_skipped = filter.skipped_objects();
         let stretch = reader.read(
             filter.selection,
+            rows.clone(),
             cursor,
             stretch_records,
             is_skipped,

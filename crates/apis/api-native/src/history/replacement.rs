@@ -3,17 +3,16 @@
 use super::describe::{Locations, full_path};
 use crate::call::Call;
 use conclave_audit::history_note::ObjectChange;
-use conclave_audit_search::KnownMount;
 use conclave_proto::history::ConfigurationFilter;
 use conclave_service::operations::OperationError;
 use serde_json::{Map, Value};
 
 /// A query for the mount or namespace at one path.
 pub(super) struct PathQuery<'a> {
-    kind: &'a str,
+    pub(super) kind: &'a str,
     name: &'a str,
     /// Whether the caller has a permission in what has the path now, and so knows it.
-    is_usable: bool,
+    pub(super) is_usable: bool,
     /// That of the mount which has the path now.
     accessor: Option<String>,
 }
@@ -32,11 +31,7 @@ impl<'a> PathQuery<'a> {
         };
         let name = name.trim_end_matches('/');
         let (path, is_mount) = (full_path(namespace, name), kind == "mount");
-        let is_match = |mount: &KnownMount| match is_mount {
-            true => mount.full_path() == path,
-            false => mount.full_path().starts_with(&path),
-        };
-        let mounts = locations.usable_mounts(call, is_match).await?;
+        let mounts = locations.usable_mounts(call, &path, is_mount).await?;
         let present_mount = mounts.first().filter(|_| is_mount);
         Ok(Some(Self {
             kind,

@@ -46,7 +46,7 @@ fn add_setup_routes(routes: Routes) -> Routes {
         .route("tasks/sso/setup", Configure, task_with_address(sso::set_up))
         .route("tasks/sso/show", Info, task(sso::show))
         .route("tasks/sso/test", Info, task(sso::test))
-        .route("tasks/sso/block-offboarded", Info, task(sso::block_offboarded))
+        .route("tasks/sso/block-offboarded", Info, task(sso::report_offboarded))
         .route(
             "tasks/sso/offboarded-namesakes",
             Info,

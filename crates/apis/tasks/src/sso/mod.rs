@@ -7,7 +7,7 @@ pub(crate) mod offboarded;
 mod settings;
 mod test_login;
 
-pub use offboarded::{offboarded_namesakes, report_offboarded as block_offboarded};
+pub use offboarded::{offboarded_namesakes, report_offboarded};
 pub use test_login::test;
 
 use crate::{

@@ -16,16 +16,13 @@ use conclave_proto::{
 };
 use conclave_service::{
     leases::Token,
-    mounts::{LocatedMount, Namespace},
+    mounts::{LocatedMount, MountMap, Namespace},
     operations::OperationError,
 };
 use conclave_vault_permissions::{identity::search_keys, past::PastPermissions};
 use conclave_vault_policy::Operation;
 use serde_json::json;
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 const ENTITIES_PER_READ: usize = 1_024;
 
@@ -34,7 +31,7 @@ pub struct People<'a> {
     app: &'a AppState,
     namespace: &'a Namespace,
     /// By accessor.
-    mounts: Arc<HashMap<String, Arc<LocatedMount>>>,
+    mounts: Arc<MountMap>,
     /// Replaces the applied state.
     past: Option<&'a PastPermissions>,
 }

@@ -7,17 +7,14 @@ use super::{
     group::{Group, GroupAlias, Groups},
     groups,
 };
-use conclave_service::mounts::{LocatedMount, Namespace};
+use conclave_service::mounts::{MountMap, Namespace};
 use conclave_types::calendar;
 use conclave_vault_permissions::identity::membership::DirectMembership;
 use serde_json::{Map, Value, json};
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The type and path of each mount of a namespace, by accessor.
-pub(super) struct MountPaths(Arc<HashMap<String, Arc<LocatedMount>>>);
+pub(super) struct MountPaths(Arc<MountMap>);
 
 impl MountPaths {
     /// Reads the mounts from this node's applied state.

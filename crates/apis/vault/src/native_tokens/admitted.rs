@@ -116,14 +116,11 @@ impl AdmittedToken for NativeToken {
     }
 
     fn mount_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
-        Box::pin(async move {
-            let acl = self.current_acl().await?;
-            let prefixes = move |namespace: &NamespacePath| match &acl {
-                Some(acl) => acl.mount_prefixes(namespace),
-                None => vec![String::new()],
-            };
-            Ok(Box::new(prefixes) as Box<MountPrefixes>)
-        })
+        Box::pin(self.prefixes(Acl::mount_prefixes))
+    }
+
+    fn rule_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
+        Box::pin(self.prefixes(Acl::rule_prefixes))
     }
 
     fn retain_known<'a>(
@@ -212,6 +209,17 @@ impl NativeToken {
         let (acl, _) =
             policies::acl_for_token(app, namespace, &token.content, granularity, app.deadline()).await?;
         Ok(Some(acl))
+    }
+
+    async fn prefixes(
+        &self,
+        of_acl: fn(&Acl, &NamespacePath) -> Vec<String>,
+    ) -> Result<Box<MountPrefixes>, OperationError> {
+        let acl = self.current_acl().await?;
+        Ok(Box::new(move |namespace: &NamespacePath| match &acl {
+            Some(acl) => of_acl(acl, namespace),
+            None => vec![String::new()],
+        }))
     }
 
     async fn authorize_policy_request(

@@ -23,7 +23,7 @@ use conclave_api::{
 use conclave_cluster::model::Action;
 use conclave_proto::views::DEFAULT_ACCESSOR;
 use conclave_service::{
-    mounts::{Engine, LocatedMount, Namespace},
+    mounts::{Engine, LocatedMount, MountMap, Namespace},
     operations::{ApiKind, Caller, OperationError},
 };
 use conclave_types::name::StorePath;
@@ -31,7 +31,7 @@ use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
 use kv_requests::KvFields;
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 pub(crate) use visible_names::metadata_path;
 
@@ -142,10 +142,8 @@ fn is_kv(engine: Engine) -> bool {
     matches!(engine, Engine::KvV1 | Engine::KvV2)
 }
 
-type MountsByAccessor = HashMap<String, Arc<LocatedMount>>;
-
 /// The KV mount that has a store, among the mounts of one namespace.
-fn kv_mount_of<'m>(mounts: &'m MountsByAccessor, store: &StorePath) -> Option<&'m Arc<LocatedMount>> {
+fn kv_mount_of<'m>(mounts: &'m MountMap, store: &StorePath) -> Option<&'m Arc<LocatedMount>> {
     // Every other store is named by its mount's accessor.
     let accessor = if *store == StorePath::setec() {
         DEFAULT_ACCESSOR
@@ -163,7 +161,7 @@ async fn locate(
     store: &StorePath,
     deadline: Instant,
 ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
-    let find = |mounts: Arc<MountsByAccessor>| kv_mount_of(&mounts, store).cloned();
+    let find = |mounts: Arc<MountMap>| kv_mount_of(&mounts, store).cloned();
     let root = Namespace::root();
     if let Some(located_mount) = find(app.mounts.by_accessor(&root, deadline).await?) {
         return Ok(Some(located_mount));

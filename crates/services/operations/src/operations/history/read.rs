@@ -1,6 +1,9 @@
 //! Authorizes a query of history, and decrypts one stretch of it at a time.
 
-use super::gaps;
+use super::{
+    gaps,
+    index::{HistoryIndex, HistoryKey},
+};
 use crate::{
     mounts::is_key_store,
     operations::{Caller, OperationError, Operations, call::Call},
@@ -19,13 +22,26 @@ use conclave_cluster::{
 };
 use conclave_proto::history::HistoryGap;
 use conclave_seal::{DecryptError, Keyring};
-use conclave_types::{grants::Action as Right, name::FullName};
+use conclave_types::{
+    grants::Action as Right,
+    name::{FullName, NamespacePath},
+};
 use futures::{FutureExt, future::BoxFuture};
-use std::{io, ops::ControlFlow, sync::Arc};
-use tokio::time::Instant;
+use std::{
+    io,
+    ops::{ControlFlow, Range},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout_at},
+};
 
 /// A stretch ends after this many bytes of notes.
 const STRETCH_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// A query waits this long for the index, and then scans. The index is still completed.
+const INDEX_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The ID of a change without a note is its state time, followed by this many bits of its request's tag.
 const REQUEST_BITS: u32 = 20;
 
@@ -49,6 +65,45 @@ pub struct HistorySelection {
     pub object: Option<HistoryTag>,
     /// A secret's name key or, with [`NameHmac::NONE`] as its name, a store.
     pub name_key: Option<NameKey>,
+}
+
+/// What to look up in the index.
+pub struct HistoryLookup {
+    pub keys: Vec<HistoryKey>,
+    /// Selects the objects to leave out.
+    pub is_hidden: Option<Arc<OutlineFilter>>,
+}
+
+/// The rows to examine, as ranges in ascending order.
+#[derive(Clone)]
+pub struct HistoryRows(Arc<[Range<HistoryPosition>]>);
+
+impl HistoryRows {
+    pub fn all() -> Self {
+        Self(Arc::new([HistoryPosition::default()..HistoryPosition::END]))
+    }
+
+    /// Like [`StateView::visit_history`], for only these rows.
+    fn visit(
+        &self,
+        view: &StateView,
+        range: HistoryRange<'_>,
+        visit: &mut dyn FnMut(HistoryPosition, Vec<HistoryRecord>) -> ControlFlow<()>,
+    ) -> io::Result<()> {
+        let runs = &self.0[..self.0.partition_point(|run| run.start < range.end)];
+        for run in runs.iter().rev().take_while(|run| run.end > range.start) {
+            let (start, end) = (run.start.max(range.start), run.end.min(range.end));
+            let mut flow = ControlFlow::Continue(());
+            view.visit_history(HistoryRange { start, end, ..range }, &mut |row, records| {
+                flow = visit(row, records);
+                flow
+            })?;
+            if flow.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The position of an event. Reading continues with the next older one.
@@ -128,11 +183,40 @@ impl Operations {
 }
 
 impl HistoryReader<'_> {
-    /// Examines up to `records_max` records after `cursor`. It leaves out the configuration events that `is_skipped` selects,
+    /// Finds rows with this node's index. `None` if they are too many, or if the index is not ready.
+    pub fn look_up(
+        &self,
+        lookup: HistoryLookup,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Option<HistoryRows>, OperationError>> {
+        async move {
+            // It has plaintext names. Sealing drops the records, and it with them.
+            let registry = self.operations.registry();
+            let records = registry.records(&NamespacePath::root(), deadline).await?;
+            let index =
+                records.index_of::<Arc<Mutex<HistoryIndex>>, OperationError>(&[], || Ok(Arc::default()))?;
+            let deadline = deadline.min(Instant::now() + INDEX_WAIT_MAX);
+            let Ok(mut index) = timeout_at(deadline, Arc::clone(&*index).lock_owned()).await else {
+                return Ok(None);
+            };
+            let find = move |view: &StateView, keyring: &Keyring| {
+                index.update(view, keyring)?;
+                Ok(index.find(&lookup.keys, lookup.is_hidden.as_deref()))
+            };
+            match self.operations.read_audit(self.caller, deadline, find).await {
+                Err(OperationError::Overloaded) => Ok(None),
+                result => Ok(result?.map(|runs| HistoryRows(runs.into()))),
+            }
+        }
+        .boxed()
+    }
+
+    /// Examines up to `records_max` records of `rows` after `cursor`. It leaves out the configuration events that `is_skipped` selects,
     /// without decrypting their authors or decoding their contents.
     pub fn read(
         &self,
         selection: HistorySelection,
+        rows: HistoryRows,
         cursor: Option<HistoryCursor>,
         records_max: usize,
         is_skipped: Option<Arc<OutlineFilter>>,
@@ -143,7 +227,7 @@ impl HistoryReader<'_> {
             selection.read(
                 view,
                 keyring,
-                cursor,
+                (&rows, cursor),
                 records_max,
                 is_restricted,
                 is_skipped.as_deref(),
@@ -168,7 +252,7 @@ impl HistorySelection {
         &self,
         view: &StateView,
         keyring: &Keyring,
-        cursor: Option<HistoryCursor>,
+        (rows, cursor): (&HistoryRows, Option<HistoryCursor>),
         records_max: usize,
         is_restricted: bool,
         is_skipped: Option<&OutlineFilter>,
@@ -185,7 +269,7 @@ impl HistorySelection {
             range.end = range.end.min(row);
         }
         let (mut stretch, mut last, mut lookup_result) = (HistoryStretch::default(), cursor, Ok(()));
-        view.visit_history(range, &mut |row, mut records| {
+        rows.visit(view, range, &mut |row, mut records| {
             if let Some(cursor) = cursor.filter(|cursor| cursor.row == row) {
                 records.truncate(cursor.record);
             }
