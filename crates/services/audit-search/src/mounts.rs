@@ -405,7 +405,7 @@ mod tests {
         let accessor = located_mount.mount.accessor.clone();
         NamespaceSource {
             namespace: Namespace::root(),
-            mounts: Arc::new(HashMap::from([(accessor, Arc::new(located_mount))])),
+            mounts: Arc::new(MountMap::from_iter([(accessor, Arc::new(located_mount))])),
             identities_with_keys: Vec::new(),
         }
     }

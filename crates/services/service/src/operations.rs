@@ -25,6 +25,7 @@ pub mod sweep {
 /// The history of secrets and configuration.
 pub mod history {
     pub use conclave_operations::operations::history::{
-        ChangedObject, DecryptedEvent, HistoryCursor, HistoryReader, HistorySelection,
+        ChangedObject, DecryptedEvent, HistoryCursor, HistoryKey, HistoryLookup, HistoryReader, HistoryRows,
+        HistorySelection,
     };
 }
