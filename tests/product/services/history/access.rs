@@ -1,10 +1,9 @@
 //! What callers without `audit` see of history.
 
-use super::{history, names, native, parse_page, read_policy, start, write};
+use super::{history, names, native, page_and_rows, parse_page, read_policy, start, write};
 use conclave_proto::history::HistoryPage;
 use conclave_testkit::{
     TestCluster,
-    requests::metric,
     setec::{Setec, send},
     vault::Vault,
 };
@@ -138,29 +137,30 @@ async fn visible_events_and_hidden_parents_are_found_behind_many_hidden_events()
 mod slow {
     use super::*;
 
+    /// The index cannot skip hidden secrets in a mount that the caller uses.
     #[tokio::test]
     async fn a_first_page_with_a_change_does_not_read_all_hidden_events() {
         let (cluster, root) = start().await;
-        root.write_policy("reader", &read_policy("sys/policies/acl/*"))
+        root.write_policy("reader", &read_policy("secret/metadata/app/*"))
             .await;
         let (reader, _) = root.create_token(json!({"policies": ["reader"]})).await;
-        add_hidden_events(&root, 8_000).await;
-        root.write_policy("new", &read_policy("a")).await;
-
-        let rows_read = async || metric(&cluster, 0, "conclave_state_rows_read_total").await;
-        let measure = async |query: Value| {
-            let before = rows_read().await;
-            let page = page_for(&cluster, &reader, query).await;
-            (page, rows_read().await - before)
+        root.put("app/old", json!({"a": 1})).await;
+        let root = &root;
+        let add = |number: usize| async move {
+            root.put(&format!("hidden/{}", number % 1_000), json!({"a": number}))
+                .await;
         };
-        let (full_page, full_rows) = measure(json!({"limit": 50})).await;
-        assert_eq!(names(&full_page), ["reader", "new"]);
-        // A repetition excludes background work.
-        let (first_page, rows) = measure(json!({})).await;
-        let rows = rows.min(measure(json!({})).await.1);
+        stream::iter(0..8_000).for_each_concurrent(8, add).await;
+        root.put("app/new", json!({"a": 1})).await;
+
+        let client = Setec::new(&cluster, None);
+        let list = |query: Value| native(&client, "history/list", &query).bearer_auth(reader.token());
+        let (full_page, full_rows) = page_and_rows(&cluster, list(json!({"limit": 50}))).await;
+        assert_eq!(names(&full_page), ["app/old", "app/new"]);
+        let (first_page, rows) = page_and_rows(&cluster, list(json!({}))).await;
         assert!(rows < 0.75 * full_rows, "{rows} of {full_rows} rows");
-        assert_eq!(names(&first_page), ["new"]);
+        assert_eq!(names(&first_page), ["app/new"]);
         let second_page = page_for(&cluster, &reader, json!({"after": first_page.next})).await;
-        assert_eq!(names(&second_page), ["reader"]);
+        assert_eq!(names(&second_page), ["app/old"]);
     }
 }

@@ -3,6 +3,7 @@
 mod access;
 mod changes;
 mod configuration;
+mod index;
 mod retention;
 mod secret_fields;
 mod secrets;
@@ -10,6 +11,7 @@ mod secrets;
 use conclave_proto::history::{ConfigurationEvent, HistoryEvent, HistoryPage};
 use conclave_testkit::{
     TestCluster,
+    requests::metric,
     setec::{Setec, TestResponse, send},
     vault::Vault,
 };
@@ -37,6 +39,18 @@ async fn as_administrator(cluster: &TestCluster, route: &str, body: Value) -> Te
 
 fn parse_page(response: TestResponse) -> HistoryPage {
     serde_json::from_value(response.expect(200).json()).expect("a page")
+}
+
+/// A request's page, and the number of state rows that it reads. A repetition excludes background work.
+async fn page_and_rows(cluster: &TestCluster, request: RequestBuilder) -> (HistoryPage, f64) {
+    let rows_read = async || metric(cluster, 0, "conclave_state_rows_read_total").await;
+    let (mut page, mut rows) = (HistoryPage::default(), f64::INFINITY);
+    for request in [request.try_clone().expect("a body in memory"), request] {
+        let before = rows_read().await;
+        page = parse_page(send(request).await);
+        rows = rows.min(rows_read().await - before);
+    }
+    (page, rows)
 }
 
 /// All pages for a query, as one. A change that spans pages appears once for each.
