@@ -16,7 +16,7 @@ use conclave_service::{
     },
 };
 use conclave_types::{grants::Action as Right, name::StorePath};
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 impl EventFilter<'_> {
     /// `None` if only a scan finds them.
@@ -40,13 +40,15 @@ impl EventFilter<'_> {
             return Ok(is_known.then(|| of_key(HistoryKey::Store(name_key.store), None)));
         }
         if let Some(name) = filter.and_then(|filter| filter.name.clone()) {
-            return Ok(Some(
-                match restriction.and_then(|restriction| restriction.path_query.as_ref()) {
-                    None => of_key(HistoryKey::Name(name), self.hidden_objects()),
-                    Some(query) if query.is_usable => of_key(HistoryKey::Name(name), None),
-                    Some(query) => of_key(HistoryKey::Kind(query.kind.to_owned()), None),
-                },
-            ));
+            let path_query = restriction.and_then(|restriction| restriction.path_query.as_ref());
+            if let Some(query) = path_query.filter(|query| !query.is_usable) {
+                return Ok(Some(of_key(HistoryKey::Kind(query.kind.to_owned()), None)));
+            }
+            let mut is_hidden = self.hidden_objects();
+            if let Some(query) = path_query {
+                is_hidden = is_hidden.map(|is_hidden| query.except_at_path(is_hidden, self.locations));
+            }
+            return Ok(Some(of_key(HistoryKey::Name(name), is_hidden)));
         }
         if let Some((namespace, mount)) =
             filter.and_then(|filter| filter.namespace.as_ref().zip(filter.mount.as_ref()))
@@ -131,9 +133,9 @@ impl EventFilter<'_> {
     }
 }
 
-fn objects_in(located_mount: &Arc<LocatedMount>, prefix: &str) -> HistoryKey {
+fn objects_in(located_mount: &LocatedMount, prefix: &str) -> HistoryKey {
     HistoryKey::Path {
-        scope: located_mount.mount.accessor.clone(),
+        scope: located_mount.store().store.as_str().to_owned(),
         prefix: prefix.to_owned(),
     }
 }

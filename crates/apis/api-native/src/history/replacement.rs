@@ -2,14 +2,16 @@
 
 use super::describe::{Locations, full_path};
 use crate::call::Call;
-use conclave_audit::history_note::ObjectChange;
+use conclave_audit::history_note::{ObjectChange, ObjectOutline, OutlineFilter};
 use conclave_proto::history::ConfigurationFilter;
 use conclave_service::operations::OperationError;
 use serde_json::{Map, Value};
+use std::sync::Arc;
 
 /// A query for the mount or namespace at one path.
 pub(super) struct PathQuery<'a> {
     pub(super) kind: &'a str,
+    namespace: &'a str,
     name: &'a str,
     /// Whether the caller has a permission in what has the path now, and so knows it.
     pub(super) is_usable: bool,
@@ -35,10 +37,31 @@ impl<'a> PathQuery<'a> {
         let present_mount = mounts.first().filter(|_| is_mount);
         Ok(Some(Self {
             kind,
+            namespace,
             name,
             is_usable: !mounts.is_empty(),
             accessor: present_mount.map(|located_mount| located_mount.mount.accessor.clone()),
         }))
+    }
+
+    /// Exempts from a filter the mounts or namespaces that had exactly this path.
+    pub(super) fn except_at_path(
+        &self,
+        filter: Arc<OutlineFilter>,
+        locations: &Locations,
+    ) -> Arc<OutlineFilter> {
+        let [kind, namespace, name] =
+            [self.kind, self.namespace.trim_matches('/'), self.name].map(str::to_owned);
+        let locations = locations.clone();
+        Arc::new(move |object: &ObjectOutline| {
+            let is_at_path = object.kind == kind
+                && object.name.trim_end_matches('/') == name
+                && locations
+                    .of_object(object)
+                    .namespace
+                    .is_some_and(|path| path.as_str() == namespace);
+            !is_at_path && filter(object)
+        })
     }
 
     /// Whether a hidden event may have taken the path from an earlier mount or namespace. If the caller does not know the

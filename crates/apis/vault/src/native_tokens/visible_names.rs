@@ -3,9 +3,9 @@
 //! A token finds a name by listing each directory on the way to it. It can pass through a directory that it may not list only
 //! to a subdirectory that its own policies name, as `secret/metadata/web/*` names `web/`.
 
-use super::{MountsByAccessor, is_addressable, kv_mount_of};
+use super::{is_addressable, kv_mount_of};
 use crate::paths::is_clean_segment;
-use conclave_service::mounts::{Engine, LocatedMount};
+use conclave_service::mounts::{Engine, LocatedMount, MountMap};
 use conclave_types::{
     grants::{ListRules, ListWalk},
     name::{FullName, NamespacePath, StorePath},
@@ -25,7 +25,7 @@ pub(super) enum ViewedMounts {
     /// Mounts in which the token has a capability.
     Usable(BTreeMap<StorePath, Arc<LocatedMount>>),
     /// All mounts of some namespaces, by their storage paths. The token's capability is checked at each use.
-    Unchecked(BTreeMap<NamespacePath, Arc<MountsByAccessor>>),
+    Unchecked(BTreeMap<NamespacePath, Arc<MountMap>>),
 }
 
 /// What a list of a directory does with one of its keys.

@@ -22,7 +22,7 @@ pub enum HistoryKey {
     Store(NameHmac),
     Kind(String),
     Name(String),
-    /// The objects whose path starts with `prefix`. `scope` is a mount's accessor or, for objects without a mount, the storage
+    /// The objects whose path starts with `prefix`. `scope` is the name of a mount's store or, for objects without a mount, the storage
     /// path of a namespace.
     Path {
         scope: String,
