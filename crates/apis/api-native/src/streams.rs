@@ -11,6 +11,7 @@ use conclave_proto::{
 };
 use conclave_server::RequestContext;
 use conclave_service::{
+    mounts::Namespace,
     operations::{OperationError, StreamKind},
     stream::{Filter, StreamLimitError, StreamSession, StreamStart, retry_message},
 };
@@ -151,12 +152,18 @@ async fn token_stores(
     let Some(token) = call.credential.token().filter(|_| is_needed) else {
         return Ok(Vec::new());
     };
-    let directory = call.app.audit_search.mounts(call.app.deadline()).await?;
-    let mut mounts: Vec<_> = directory
-        .iter()
-        .filter(|mount| mount.has_secrets)
-        .filter_map(|mount| mount.live.clone())
-        .collect();
+    let (app, deadline, root) = (&call.app, call.app.deadline(), Namespace::root());
+    let mut namespaces = app.mounts.namespaces(&root, deadline).await?;
+    namespaces.push(root);
+    let prefixes = token.mount_prefixes().await?;
+    let mut mounts = Vec::new();
+    for namespace in &namespaces {
+        let candidates = app
+            .mounts
+            .overlapping(namespace, prefixes(&namespace.path), deadline);
+        mounts.extend(candidates.await?);
+    }
+    mounts.retain(|located_mount| located_mount.mount.engine.is_readable());
     token.retain_usable(&mut mounts).await?;
     Ok(mounts.iter().map(|mount| mount.store()).collect())
 }

@@ -233,15 +233,13 @@ pub(crate) fn moved_auth_mounts(
     names: &BTreeSet<String>,
     directory: &MountDirectory,
 ) -> Vec<AuditGap> {
-    let mut other_mounts = directory
-        .auth_mounts()
-        .filter(|mount| !mount.has_all_paths && !names.contains(&mount.accessor))
-        .peekable();
-    // Such mounts are rare, so most searches need no scan of all mounts.
-    if other_mounts.peek().is_none() || directory.iter().any(|mount| mount.accessor == text) {
+    let candidates = directory.named([text].into_iter());
+    if candidates.iter().any(|mount| mount.accessor == text) {
         return Vec::new();
     }
-    other_mounts
+    directory
+        .mounts_with_unknown_paths()
+        .filter(|mount| mount.path.starts_with("auth/") && !names.contains(&mount.accessor))
         .map(KnownMount::unknown_paths_gap)
         .take(MOUNT_NOTICES_MAX)
         .collect()

@@ -120,7 +120,7 @@ impl LocationFilter {
                         .paths
                         .extend(mount.paths().map(|path| join(&mount.namespace, path)));
                 }
-                let other_mounts = directory.iter().filter(|mount| {
+                let other_mounts = directory.mounts_with_unknown_paths().filter(|mount| {
                     may_have_had_path(mount, text, &namespaces)
                         && (mount.is_reportable() || filter.secret.is_none())
                         && mounts.iter().all(|selected_mount| {
@@ -134,9 +134,8 @@ impl LocationFilter {
                 filter.stores = Some(mounts.into_iter().map(|mount| mount.store).collect());
             }
             (None, Some(namespaces)) => {
-                let mounts = directory.iter();
-                let mounts =
-                    mounts.filter(|mount| mount.is_reportable() && namespaces.contains(&mount.namespace));
+                let mounts = directory.in_namespaces(&namespaces).into_iter();
+                let mounts = mounts.filter(|mount| mount.is_reportable());
                 let stores: BTreeSet<_> = mounts.map(|mount| mount.store.clone()).collect();
                 if stores.is_empty() && filter.secret.is_some() {
                     return Err(invalid("namespace", "it has no KV mount, so it has no secrets"));
@@ -189,7 +188,8 @@ impl LocationFilter {
         });
         (self.secrets_by_path, self.is_printed_name) = (Vec::new(), false);
         let may_omit_namespace = self.stores.is_some() && !self.implies_default_mount;
-        for mount in directory.iter().filter(|mount| mount.is_reportable()) {
+        let candidates = directory.named_by_start_of(text).into_iter();
+        for mount in candidates.filter(|mount| mount.is_reportable()) {
             let is_selected = self.implies_default_mount || self.has_store(&mount.store);
             let Some(name) = mount.name_in(text, may_omit_namespace).filter(|_| is_selected) else {
                 continue;
@@ -254,9 +254,17 @@ impl LocationFilter {
             || !self.secrets_by_path.is_empty()
             || text.ends_with('*')
             || key_of_secret(text).is_some();
-        let mount = directory
-            .iter()
-            .find(|mount| !matches_keys && mount.has_keys && self.has_store(&mount.store))?;
+        if matches_keys {
+            return None;
+        }
+        // The stores include every mount with keys in the namespaces that are selected as a whole.
+        let mount = match &self.stores {
+            Some(stores) => stores
+                .iter()
+                .filter_map(|store| directory.get(store))
+                .find(|mount| mount.has_keys),
+            None => directory.iter().find(|mount| mount.has_keys),
+        }?;
         Some(format!(
             "keys are not included; to find one by its name, select only its mount, such as {}",
             mount.full_path()
@@ -353,10 +361,8 @@ fn find_namespaces(
         pattern => pattern,
     };
     let descendant_pattern = join(pattern, "*");
-    // Every namespace has built-in mounts, so the directory names them all.
     let namespaces: BTreeSet<String> = directory
-        .iter()
-        .map(|mount| &mount.namespace)
+        .namespace_paths()
         .filter(|path| {
             matches_glob(pattern, path) || with_descendants && matches_glob(&descendant_pattern, path)
         })
@@ -391,7 +397,11 @@ fn find_mounts(
             .any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
             || mount.has_accessor(name) && (namespaces.contains("") || namespaces.contains(&mount.namespace))
     };
-    let mounts: Vec<KnownMount> = directory.iter().filter(is_named).cloned().collect();
+    let candidates = match name.contains('*') {
+        true => directory.in_namespaces(namespaces),
+        false => directory.named(full_paths.iter().map(String::as_str).chain([name])),
+    };
+    let mounts: Vec<KnownMount> = candidates.into_iter().filter(is_named).cloned().collect();
     if !mounts.is_empty() {
         return mounts;
     }

@@ -54,6 +54,12 @@ pub struct MountDirectory {
     by_store: BTreeMap<StorePath, KnownMount>,
     /// The stores of the current mounts, by full path.
     current_stores: BTreeMap<String, StorePath>,
+    /// The stores by each of [`KnownMount::names`].
+    by_name: StoreIndex,
+    /// The stores by the path of their namespace.
+    by_namespace: StoreIndex,
+    /// The stores of the moved mounts whose former paths are not all recorded.
+    stores_with_unknown_paths: BTreeSet<StorePath>,
     /// The stores of the auth mounts.
     auth_stores: BTreeSet<StorePath>,
     /// The stores of the mounts that ever had a window for repeated reads.
@@ -62,6 +68,30 @@ pub struct MountDirectory {
     homes: BTreeSet<NamespacePath>,
     /// The namespaces that exist, by storage path.
     live_namespaces: HashMap<String, Namespace>,
+}
+
+/// Stores by a key that several can share. No list is empty.
+#[derive(Default)]
+struct StoreIndex(HashMap<String, Vec<StorePath>>);
+
+impl StoreIndex {
+    fn insert(&mut self, key: String, store: &StorePath) {
+        self.0.entry(key).or_default().push(store.clone());
+    }
+
+    fn remove(&mut self, key: &str, store: &StorePath) {
+        if let Some(stores) = self.0.get_mut(key) {
+            stores.retain(|other| other != store);
+            if stores.is_empty() {
+                self.0.remove(key);
+            }
+        }
+    }
+
+    /// The stores that have any of these keys.
+    fn get<'k>(&self, keys: impl Iterator<Item = &'k str>) -> BTreeSet<&StorePath> {
+        keys.filter_map(|key| self.0.get(key)).flatten().collect()
+    }
 }
 
 /// Everything that a [`MountDirectory`] is built from. Reading and comparing it visits no current mount.
@@ -138,6 +168,22 @@ impl KnownMount {
     /// Its former paths and its current or last one.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &String> {
         self.former_paths().chain([&self.path])
+    }
+
+    /// Every text that can name it: its accessors, the `store` field of its entries, and its paths with and without the
+    /// namespace, without trailing slashes.
+    fn names(&self) -> BTreeSet<String> {
+        let mut names = BTreeSet::from([self.accessor.clone()]);
+        names.extend(
+            self.live
+                .as_ref()
+                .and_then(|live| live.mount.imported_accessor.clone()),
+        );
+        names.extend(self.store.store_field());
+        for path in self.paths().map(|path| path.trim_end_matches('/')) {
+            names.extend([join(&self.namespace, path), path.to_owned()]);
+        }
+        names
     }
 
     /// Whether `text` is its accessor or the `store` field of its entries.
@@ -288,7 +334,18 @@ impl MountDirectory {
     }
 
     pub(crate) fn insert(&mut self, mount: KnownMount) {
+        if let Some(replaced_mount) = self.by_store.get(&mount.store) {
+            for name in replaced_mount.names() {
+                self.by_name.remove(&name, &mount.store);
+            }
+            self.by_namespace.remove(&replaced_mount.namespace, &mount.store);
+        }
+        for name in mount.names() {
+            self.by_name.insert(name, &mount.store);
+        }
+        self.by_namespace.insert(mount.namespace.clone(), &mount.store);
         for (stores, is_member) in [
+            (&mut self.stores_with_unknown_paths, !mount.has_all_paths),
             (&mut self.auth_stores, mount.path.starts_with("auth/")),
             (&mut self.windowed_stores, mount.longest_read_window_s > 0),
         ] {
@@ -300,6 +357,39 @@ impl MountDirectory {
         }
         self.homes.insert(mount.store.namespace.clone());
         self.by_store.insert(mount.store.clone(), mount);
+    }
+
+    /// The mounts that have one of these [`KnownMount::names`], in the order of [`Self::iter`]. Different kinds of names can
+    /// collide, so the caller must check each mount.
+    pub(crate) fn named<'k>(&self, names: impl Iterator<Item = &'k str>) -> Vec<&KnownMount> {
+        let stores = self.by_name.get(names).into_iter();
+        stores.filter_map(|store| self.get(store)).collect()
+    }
+
+    /// At least the mounts for which [`KnownMount::name_in`] finds a name in `text`, in the order of [`Self::iter`].
+    pub(crate) fn named_by_start_of(&self, text: &str) -> Vec<&KnownMount> {
+        self.named(text.match_indices('/').map(|(end, _)| &text[..end]))
+    }
+
+    /// The mounts of the namespaces with these paths, in the order of [`Self::iter`].
+    pub(crate) fn in_namespaces(&self, paths: &BTreeSet<String>) -> Vec<&KnownMount> {
+        let stores = self
+            .by_namespace
+            .get(paths.iter().map(String::as_str))
+            .into_iter();
+        stores.filter_map(|store| self.get(store)).collect()
+    }
+
+    /// The paths of all current and deleted namespaces, in no order. Every namespace has built-in mounts, so none is missing.
+    pub(crate) fn namespace_paths(&self) -> impl Iterator<Item = &String> {
+        self.by_namespace.0.keys()
+    }
+
+    /// The moved mounts whose former paths are not all recorded, in the order of [`Self::iter`].
+    pub(crate) fn mounts_with_unknown_paths(&self) -> impl Iterator<Item = &KnownMount> {
+        self.stores_with_unknown_paths
+            .iter()
+            .filter_map(|store| self.get(store))
     }
 
     /// The current and deleted auth mounts, in the order of [`Self::iter`].
@@ -418,6 +508,106 @@ mod tests {
         other_namespace.namespace.uuid = "other".to_owned();
         let sources = [same, with_key, other_namespace, root_with_default_mount()];
         assert_eq!(sources.map(|other| other == source), [true, false, false, false]);
+    }
+
+    /// Mounts that share paths, were moved, deleted or imported, or replace an earlier entry.
+    fn varied_directory() -> MountDirectory {
+        let mut directory = MountDirectory::build(&[root_with_default_mount()], Vec::new()).unwrap();
+        let known_mount = |field: &str| KnownMount::of_store(StorePath::from_store_field(field).unwrap());
+        for (field, path, former_path, has_all_paths) in [
+            ("kv_7", "replaced/", None, false),
+            ("kv_2", "team/", None, true),
+            ("kv_1", "team/", None, true),
+            ("kv_3", "team/app/", Some("old/"), false),
+            ("kv_7", "kv_1/", None, true),
+            ("eu~2/kv_4", "team/", Some("a/b/"), false),
+            ("eu~1/kv_5", "team/", None, true),
+            ("eu/west~3/kv_6", "équipe/", None, true),
+        ] {
+            directory.insert(KnownMount {
+                path: path.to_owned(),
+                former_path: former_path.map(str::to_owned),
+                earlier_paths: Vec::from_iter(former_path.map(|_| "oldest/".to_owned())),
+                has_all_paths,
+                is_deleted: field == "kv_1",
+                ..known_mount(field)
+            });
+        }
+        let mut mount = Mount::default_mount();
+        mount.imported_accessor = Some("kv_imported".to_owned());
+        directory.insert(KnownMount {
+            namespace: "replaced".to_owned(),
+            ..known_mount("kv_8")
+        });
+        directory.insert(KnownMount {
+            live: Some(Arc::new(LocatedMount {
+                namespace: Namespace::root(),
+                path: "kv_8/".to_owned(),
+                mount: Arc::new(mount),
+            })),
+            ..known_mount("kv_8")
+        });
+        directory
+    }
+
+    fn stores_where<'a>(
+        mounts: impl IntoIterator<Item = &'a KnownMount>,
+        is_match: impl Fn(&KnownMount) -> bool,
+    ) -> Vec<Option<String>> {
+        let mounts = mounts.into_iter().filter(|mount| is_match(mount));
+        mounts.map(|mount| mount.store.store_field()).collect()
+    }
+
+    #[test]
+    fn lookups_by_name_find_what_a_scan_finds() {
+        let directory = varied_directory();
+        let names = "|secret|yaml:|yaml|team|team/app|tea|old|oldest|replaced|a|a/b|eu|eu/team|eu/a/b|eu/oldest|\
+                     eu/west/équipe|équipe|kv_1|kv_4|eu~2/kv_4|kv_imported|/team|*";
+        for name in names.split('|') {
+            let is_named = |mount: &KnownMount| {
+                let mut full_paths = mount.paths().map(|path| join(&mount.namespace, path));
+                mount.has_accessor(name) || full_paths.any(|path| path.trim_end_matches('/') == name)
+            };
+            assert_eq!(
+                stores_where(directory.named([name].into_iter()), is_named),
+                stores_where(directory.iter(), is_named),
+                "{name}"
+            );
+            for rest in ["", "/", "//", "/db", "//db", "///db", "/app/db", "/a//b", "//*"] {
+                let text = format!("{name}{rest}");
+                for may_omit_namespace in [false, true] {
+                    let has_name = |mount: &KnownMount| mount.name_in(&text, may_omit_namespace).is_some();
+                    assert_eq!(
+                        stores_where(directory.named_by_start_of(&text), has_name),
+                        stores_where(directory.iter(), has_name),
+                        "{text}"
+                    );
+                }
+            }
+        }
+        assert_eq!(directory.named_by_start_of("eu/team/db").len(), 2);
+        assert!(directory.named_by_start_of("replaced/db").is_empty());
+    }
+
+    #[test]
+    fn lookups_by_namespace_and_of_moved_mounts_find_what_a_scan_finds() {
+        let directory = varied_directory();
+        for text in ["", "eu", "eu/west|", "eu|eu/west", "us", "replaced"] {
+            let paths: BTreeSet<String> = text.split('|').map(str::to_owned).collect();
+            assert_eq!(
+                stores_where(directory.in_namespaces(&paths), |_| true),
+                stores_where(directory.iter(), |mount| paths.contains(&mount.namespace)),
+                "{text}"
+            );
+        }
+        assert_eq!(
+            BTreeSet::from_iter(directory.namespace_paths()),
+            BTreeSet::from_iter(directory.iter().map(|mount| &mount.namespace))
+        );
+        assert_eq!(
+            stores_where(directory.mounts_with_unknown_paths(), |_| true),
+            stores_where(directory.iter(), |mount| !mount.has_all_paths)
+        );
     }
 
     #[test]
