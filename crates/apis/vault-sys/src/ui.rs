@@ -109,7 +109,8 @@ pub(super) async fn namespaces(call: Call) -> Result<ApiResponse, VaultError> {
     Ok(envelope::ok(&call.caller, &json!({ "keys": keys })))
 }
 
-/// Returns the token's merged policies. `wildcard_paths` and `filtered_paths` are Conclave's additions, for the web console.
+/// Returns the token's merged policies. `wildcard_paths`, `filtered_paths` and `paginated_paths` are Conclave's additions, for
+/// the web console and for tasks.
 pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
     let Call { caller, bearer, .. } = call;
     let Some(bearer) = bearer else {
@@ -137,6 +138,10 @@ pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
     let filtered = bearer.acl().map(Acl::filtered_patterns).unwrap_or_default();
     if !filtered.is_empty() {
         rules["filtered_paths"] = json!(filtered);
+    }
+    let paginated = bearer.acl().map(Acl::paginated_patterns).unwrap_or_default();
+    if !paginated.is_empty() {
+        rules["paginated_paths"] = json!(paginated);
     }
     envelope::ok(&caller, &rules)
 }

@@ -373,12 +373,23 @@ impl Acl {
 
     /// The patterns of the rules whose lists may hide keys, from the root namespace.
     pub fn filtered_patterns(&self) -> Vec<String> {
+        self.patterns_where(|rule| matches!(rule, Rule::Permit(permissions) if permissions.keys.is_some()))
+    }
+
+    /// The patterns of the rules that have a `pagination_limit`, from the root namespace.
+    pub fn paginated_patterns(&self) -> Vec<String> {
+        self.patterns_where(
+            |rule| matches!(rule, Rule::Permit(permissions) if permissions.page_max.is_some()),
+        )
+    }
+
+    fn patterns_where(&self, is_match: fn(&Rule) -> bool) -> Vec<String> {
         let rules = self.rules().map(RuleIndex::by_pattern).unwrap_or_default();
-        let filtering = rules
-            .into_iter()
-            .filter(|(_, rule)| matches!(rule, Rule::Permit(permissions) if permissions.keys.is_some()));
-        let mut patterns: BTreeSet<String> = filtering.map(|(pattern, _)| pattern).collect();
-        patterns.extend(self.second_acl().into_iter().flat_map(Self::filtered_patterns));
+        let matches = rules.into_iter().filter(|(_, rule)| is_match(rule));
+        let mut patterns: BTreeSet<String> = matches.map(|(pattern, _)| pattern).collect();
+        if let Some(acl) = self.second_acl() {
+            patterns.extend(acl.patterns_where(is_match));
+        }
         patterns.into_iter().collect()
     }
 

@@ -27,11 +27,19 @@ use serde_json::Value;
 /// Each role of a page takes one request.
 const PAGE_SIZE_DEFAULT: usize = 100;
 const PAGE_SIZE_MAX: usize = 200;
+/// A `limit` above the size of any list. A `pagination_limit` denies it, but would silently shorten a list without a `limit`.
+const ALL_NAMES: usize = 1_000_000;
 
 /// An auth method that applications use, and the directory of its roles.
 struct RoleMount {
     mount: AuthMount,
     directory: String,
+}
+
+/// How the caller's rules may restrict a list.
+struct ListRestrictions {
+    has_key_filter: bool,
+    has_pagination_limit: bool,
 }
 
 /// The cursor is a role's name, a space and its path, which is also the order of the list.
@@ -47,21 +55,12 @@ pub fn list_applications(api: Api, request: SearchRequest) -> Running<SearchPage
         );
         let inquiry = Inquiry::begin(api).await?;
         let (mounts, mut roles) = (role_mounts(&inquiry).await?, Vec::new());
-        // A policy's `pagination_limit` can deny a page, and a second request would spend another use of the token.
-        let (api, token) = (&inquiry.api, inquiry.caller.token.as_ref());
-        let has_use_limit = token.is_some_and(|token| token.uses_left.is_some());
-        let needs_first_names = search.is_empty() && after.is_empty() && !has_use_limit;
-        let is_unfiltered = needs_first_names && has_no_key_filter(api).await;
+        let restrictions = ListRestrictions::read(&inquiry.api).await;
         for (index, role_mount) in mounts.iter().enumerate() {
-            let names = match needs_first_names {
-                true => role_mount.first_names(api, limit + 1, is_unfiltered).await,
-                false => role_mount.candidates(api, &search, &after, limit + 1).await,
-            };
-            let subject = format!("The roles of {}", role_mount.mount.path);
-            for name in inquiry.tolerate(&subject, names)?.unwrap_or_default() {
-                if let Some(cursor) = role_mount.cursor_if_match(&name, &search, &after) {
-                    roles.push((cursor, name, index));
-                }
+            let matches = role_mount.first_matches(&inquiry, &restrictions, &search, &after, limit + 1);
+            let matches = inquiry.tolerate(&role_mount.subject(), matches.await)?;
+            for (cursor, name) in matches.unwrap_or_default() {
+                roles.push((cursor, name, index));
             }
             roles.sort_unstable();
             roles.truncate(limit + 1);
@@ -141,65 +140,72 @@ impl RoleMount {
         (is_match && cursor.as_str() > after).then_some(cursor)
     }
 
-    /// Role names that include the first `count`. That takes one request, unless a policy restricts the list.
-    async fn first_names(
-        &self,
-        api: &Api,
-        count: usize,
-        is_unfiltered: bool,
-    ) -> Result<Vec<String>, TaskError> {
-        match self.names_after(api, "", Some(count)).await {
-            // A short page may not be the last, because a policy's filter of keys applies after the limit.
-            Ok(names) if is_unfiltered || names.len() == count => Ok(names),
-            // This also serves a caller whose policy denies the parameters.
-            _ => api.list(&self.directory).await,
-        }
+    fn subject(&self) -> String {
+        format!("The roles of {}", self.mount.path)
     }
 
-    /// Role names that include the first `count` matches after the cursor.
-    ///
-    /// Without a cursor it lists all names, because a search compares each of them.
-    async fn candidates(
+    /// The cursors and names of at least the first `count` roles that match `search` and follow the cursor `after`.
+    async fn first_matches(
         &self,
-        api: &Api,
+        inquiry: &Inquiry,
+        restrictions: &ListRestrictions,
         search: &str,
         after: &str,
         count: usize,
-    ) -> Result<Vec<String>, TaskError> {
-        if let Some(start) = list_start(after) {
-            let mut limit = count + 1;
-            while let Ok(names) = self.names_after(api, &start, Some(limit)).await
-                && names.len() == limit
-            {
-                let match_count = names
-                    .iter()
-                    .filter_map(|name| self.cursor_if_match(name, search, after))
-                    .count();
-                if match_count >= count {
-                    return Ok(names);
+    ) -> Result<Vec<(String, String)>, TaskError> {
+        let (mut start, mut matches) = (list_start(after).unwrap_or_default(), Vec::new());
+        let mut limit = Some(match (search, after) {
+            ("", "") => count,
+            // A search usually has to compare every name.
+            (_, "") => ALL_NAMES,
+            // The list starts with the cursor's own name.
+            _ => count + 1,
+        });
+        loop {
+            let names = match self.names_after(&inquiry.api, &start, limit).await {
+                Err(error) if error.is_denied() && restrictions.has_pagination_limit && limit.is_some() => {
+                    limit = None;
+                    continue;
                 }
-                limit *= 4;
+                result => result?,
+            };
+            for name in &names {
+                if let Some(cursor) = self.cursor_if_match(name, search, after) {
+                    matches.push((cursor, name.clone()));
+                }
             }
-            // A short page may not be the last, because a policy's filter of keys applies after the limit.
-            if let Ok(names) = self.names_after(api, &start, None).await {
-                return Ok(names);
+            if matches.len() >= count {
+                return Ok(matches);
+            }
+            // A short page may not be the last, because a filter of keys applies after the limit.
+            limit = match limit {
+                Some(size) if names.len() == size => Some(ALL_NAMES.min(size * 4)),
+                Some(size) if size < ALL_NAMES && restrictions.has_key_filter => Some(ALL_NAMES),
+                Some(_) => return Ok(matches),
+                None if names.is_empty() => {
+                    if restrictions.has_key_filter {
+                        let reason = "more may follow, because your policies both limit and filter lists";
+                        inquiry.note(&self.subject(), reason);
+                    }
+                    return Ok(matches);
+                }
+                None => None,
+            };
+            if let Some(last) = names.last() {
+                start.clone_from(last);
             }
         }
-        // This also serves a caller whose policy denies the parameters.
-        api.list(&self.directory).await
     }
 
+    /// Without a `limit`, it lists as many names as the caller's `pagination_limit` allows.
     async fn names_after(
         &self,
         api: &Api,
         start: &str,
         limit: Option<usize>,
     ) -> Result<Vec<String>, TaskError> {
-        let limit = limit.map(|limit| limit.to_string());
-        let mut parameters = vec![("list", "true"), ("after", start)];
-        if let Some(limit) = &limit {
-            parameters.push(("limit", limit.as_str()));
-        }
+        let limit = limit.map_or_else(|| "max".to_owned(), |limit| limit.to_string());
+        let parameters = [("list", "true"), ("after", start), ("limit", limit.as_str())];
         match api
             .query(self.directory.trim_end_matches('/'), &parameters)
             .await?
@@ -250,10 +256,16 @@ impl RoleMount {
     }
 }
 
-/// Whether it is certain that no rule of the caller hides keys of a list. The request needs no permission and is not audited.
-async fn has_no_key_filter(api: &Api) -> bool {
-    let rules = api.read("sys/internal/ui/resultant-acl").await;
-    matches!(rules, Ok(Some(rules)) if rules.get("filtered_paths").is_none())
+impl ListRestrictions {
+    /// The request needs no permission, is not audited and spends no use of a token. If it fails, any restriction may apply.
+    async fn read(api: &Api) -> Self {
+        let rules = api.read("sys/internal/ui/resultant-acl").await.ok().flatten();
+        let may_have = |field: &str| rules.as_ref().is_none_or(|rules| rules.get(field).is_some());
+        Self {
+            has_key_filter: may_have("filtered_paths"),
+            has_pagination_limit: may_have("paginated_paths"),
+        }
+    }
 }
 
 /// A text that sorts just before a cursor's name, because another mount can have a role with the same name.

@@ -1,7 +1,7 @@
 //! Lists and views of people and applications.
 
 use super::{Cli, EVERYTHING, add_user, assert_error, column, log_in, start, task, text, write_policy};
-use conclave_testkit::{providers, setec::send, signer::Signer, vault::Vault};
+use conclave_testkit::{providers, requests::audit, setec::send, signer::Signer, vault::Vault};
 use serde_json::{Value, json};
 
 /// Logs in with a JWT, whose `email` becomes the readable name. Returns the entity's ID.
@@ -232,12 +232,77 @@ async fn the_first_page_of_applications_is_full_under_any_list_rule() {
         let response = task(&cluster, &lister, "applications/list", json!({"limit": 2})).await;
         let page = response.expect(200).json();
         assert_eq!(column(&page["items"], "name"), expected, "{constraint}");
-        // That rule hides whether more names follow.
-        if constraint != two_names {
-            assert!(page["next"].is_string(), "{constraint}");
-        }
+        assert!(page["next"].is_string(), "{constraint}");
         assert_eq!(page["unknown"], json!([]), "{constraint}");
     }
+}
+
+#[tokio::test]
+async fn a_pagination_limit_does_not_shorten_the_list_of_applications() {
+    let (cluster, root) = start().await;
+    providers::enable(&root, "approle").await;
+    let all_names = ["a1", "a2", "a3", "b1", "b2", "b3"];
+    for name in all_names {
+        root.post(&format!("auth/approle/role/{name}"), json!({}))
+            .await
+            .expect(204);
+    }
+    let token_with = async |list_rule: &str, readable: &str| {
+        let policy = format!(
+            r#"path "sys/auth" {{ capabilities = ["read"] }}
+            path "auth/approle/role/" {{ {list_rule} }}
+            path "auth/approle/role/{readable}" {{ capabilities = ["read"] }}"#
+        );
+        root.write_policy("lister", &policy).await;
+        root.create_token(json!({"policies": ["lister"]})).await.0
+    };
+    let list = async |caller: &Vault, request: Value| {
+        let response = task(&cluster, caller, "applications/list", request).await;
+        response.expect(200).json()
+    };
+    for constraint in [
+        "pagination_limit = 1",
+        "pagination_limit = 2",
+        "pagination_limit = 4",
+        r#"pagination_limit = 2 required_parameters = ["limit"]"#,
+    ] {
+        let lister = token_with(&format!(r#"capabilities = ["list"] {constraint}"#), "*").await;
+        for (search, expected) in [("", &all_names[..]), ("b", &all_names[3..])] {
+            let (mut names, mut after) = (Vec::new(), Value::Null);
+            loop {
+                let page = list(&lister, json!({"search": search, "limit": 2, "after": after})).await;
+                assert_eq!(page["unknown"], json!([]), "{constraint}");
+                names.extend(column(&page["items"], "name").into_iter().map(str::to_owned));
+                after = page["next"].clone();
+                if after.is_null() {
+                    break;
+                }
+            }
+            assert_eq!(names, expected, "{constraint}");
+        }
+    }
+
+    // A page whose keys are all hidden looks like the end of the list.
+    let rule = r#"capabilities = ["list"] pagination_limit = 2
+        list_scan_response_keys_filter_path = "auth/approle/role/{{ .key }}""#;
+    let lister = token_with(rule, "b*").await;
+    let page = list(&lister, json!({})).await;
+    assert!(page["unknown"].to_string().contains("more may follow"), "{page}");
+
+    // Without a `pagination_limit`, a denied list is not repeated.
+    let denial_count = async || {
+        let entries = audit(&cluster).await.into_iter();
+        let denials = entries.filter(|entry| entry.outcome == "denied");
+        denials.map(|entry| entry.attempts).sum::<u32>()
+    };
+    let outsider = token_with(r#"capabilities = ["deny"]"#, "b*").await;
+    let earlier_count = denial_count().await;
+    let page = list(&outsider, json!({})).await;
+    assert!(
+        page["unknown"].to_string().contains("The roles of auth/approle/"),
+        "{page}"
+    );
+    assert_eq!(denial_count().await, earlier_count + 1);
 }
 
 #[tokio::test]
