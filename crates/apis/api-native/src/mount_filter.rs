@@ -4,6 +4,7 @@
 use super::{
     call::{Call, query_flag},
     errors::NativeError,
+    views::retain_usable,
 };
 use conclave_api::{query::Query, token_auth::MountPrefixes};
 use conclave_identity::PreconditionGranularity;
@@ -18,8 +19,10 @@ use std::sync::Arc;
 
 /// The most paths and accessors in one request.
 const NAMES_MAX: usize = 16;
+/// The number of a namespace's mounts that are examined before a search that may visit many.
+const FIRST_MOUNTS: usize = 64;
 
-/// A selection of the mounts at or below a namespace. It is independent of the caller's permissions.
+/// A selection of the mounts at or below a namespace. It may include mounts that the caller cannot use.
 pub(super) enum MountFilter {
     All,
     /// The mounts that contain one of the paths, or have one of the accessors.
@@ -29,7 +32,7 @@ pub(super) enum MountFilter {
     },
     AuthMethods,
     WithoutTypes(Vec<String>),
-    /// The mounts of the namespace's descendants.
+    /// Mounts of the namespace's descendants, with at least one usable mount of each that has any.
     Descendants,
     /// One built-in mount of each descendant.
     OnePerDescendant,
@@ -123,14 +126,20 @@ impl MountFilter {
     ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
         let (mounts, deadline) = (&call.app.mounts, call.app.deadline());
         match self {
-            Self::All | Self::Descendants => match prefixes {
-                Some(prefixes) => {
-                    mounts
-                        .overlapping(namespace, prefixes(&namespace.path), deadline)
-                        .await
+            Self::All | Self::Descendants => {
+                if matches!(self, Self::Descendants) {
+                    let mut first = first_mounts(call, namespace, prefixes).await?;
+                    if first.len() < FIRST_MOUNTS {
+                        return Ok(first);
+                    }
+                    retain_usable(call, &mut first).await?;
+                    if !first.is_empty() {
+                        return Ok(first);
+                    }
                 }
-                None => mounts.all(namespace, deadline).await,
-            },
+                let paths = paths_in(namespace, prefixes);
+                mounts.overlapping(namespace, paths, deadline).await
+            }
             Self::Named { accessors, .. } if accessors.is_empty() => Ok(Vec::new()),
             Self::Named { accessors, .. } => {
                 let by_accessor = mounts.by_accessor(namespace, deadline).await?;
@@ -142,13 +151,13 @@ impl MountFilter {
             Self::AuthMethods => {
                 // Only its path shows whether a mount of an unsupported type is an auth method.
                 let is_match = |engine: Engine| engine.is_login() || engine == Engine::Unsupported;
-                let mut methods = mounts.of_type(namespace, is_match, deadline).await?;
+                let mut methods = of_type(call, namespace, prefixes, is_match).await?;
                 methods.retain(|mount| mount.path.starts_with("auth/"));
                 Ok(methods)
             }
             Self::WithoutTypes(types) => {
                 let is_match = |engine: Engine| !types.iter().any(|name| name == engine.name());
-                mounts.of_type(namespace, is_match, deadline).await
+                of_type(call, namespace, prefixes, is_match).await
             }
             Self::OnePerDescendant => {
                 let is_match = |engine: Engine| engine == Engine::System;
@@ -156,6 +165,46 @@ impl MountFilter {
             }
         }
     }
+}
+
+/// The paths of a namespace that a token's `prefixes` reach. Without them, the whole namespace.
+fn paths_in(namespace: &Namespace, prefixes: Option<&MountPrefixes>) -> Vec<String> {
+    match prefixes {
+        Some(prefixes) => prefixes(&namespace.path),
+        None => vec![String::new()],
+    }
+}
+
+/// The first [`FIRST_MOUNTS`] mounts of a namespace that a token's `prefixes` reach.
+async fn first_mounts(
+    call: &Call,
+    namespace: &Namespace,
+    prefixes: Option<&MountPrefixes>,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let (mounts, paths) = (&call.app.mounts, paths_in(namespace, prefixes));
+    let is_match = |_: &LocatedMount| true;
+    let search = mounts.first_overlapping(namespace, paths, is_match, FIRST_MOUNTS, call.app.deadline());
+    search.await
+}
+
+/// The mounts of a namespace whose type `is_match` selects. If a token's `prefixes` reach few mounts, it visits only those.
+async fn of_type(
+    call: &Call,
+    namespace: &Namespace,
+    prefixes: Option<&MountPrefixes>,
+    is_match: impl Fn(Engine) -> bool,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    if prefixes.is_some() {
+        let mut mounts = first_mounts(call, namespace, prefixes).await?;
+        if mounts.len() < FIRST_MOUNTS {
+            mounts.retain(|mount| is_match(mount.mount.engine));
+            return Ok(mounts);
+        }
+    }
+    call.app
+        .mounts
+        .of_type(namespace, is_match, call.app.deadline())
+        .await
 }
 
 /// The accessor of the mount that has this store, if any does.

@@ -55,11 +55,10 @@ pub async fn revoke_prefix(
 ) -> Result<Vec<String>, VaultError> {
     let (app, home) = (&call.app, call.namespace_path().clone());
     let snapshot = Snapshot::current(app).await?;
-    let mounts = app.mounts.all(&call.address.namespace, call.deadline()).await?;
-    let mount_paths: HashMap<_, _> = mounts
-        .iter()
-        .map(|located_mount| (located_mount.mount.accessor.clone(), located_mount.path.clone()))
-        .collect();
+    let mounts = app
+        .mounts
+        .by_accessor(&call.address.namespace, call.deadline())
+        .await?;
     let prefix = directory.to_owned();
     let mut live_homes = None;
     if call.address.namespace.is_root() {
@@ -83,8 +82,8 @@ pub async fn revoke_prefix(
             return is_deleted && is_below(&format!("{}/", effect.namespace().as_str()), effect.path());
         }
         let rest = effect.path().strip_prefix(&effect.origin.mount_path);
-        let current_path = mount_paths.get(effect.accessor()).zip(rest);
-        is_below("", effect.path()) || current_path.is_some_and(|(mount, rest)| is_below(mount, rest))
+        let current_path = mounts.get(effect.accessor()).zip(rest);
+        is_below("", effect.path()) || current_path.is_some_and(|(mount, rest)| is_below(&mount.path, rest))
     };
     let selection =
         snapshot.scan(move |snapshot| snapshot.select(None, (first_handle_at(0), usize::MAX), &is_match));

@@ -81,12 +81,9 @@ impl Mounts {
             else {
                 continue;
             };
-            if self
-                .all(&resolution.namespace, deadline)
-                .await?
-                .iter()
-                .any(is_named)
-            {
+            // Apart from the built-in stores, a store's name is its mount's accessor.
+            let mounts = self.by_accessor(&resolution.namespace, deadline).await?;
+            if mounts.get(rule.store.as_str()).is_some_and(is_named) {
                 return Ok(true);
             }
         }

@@ -11,6 +11,7 @@ use crate::{
     audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
+    mount_filter::accessor_of,
 };
 use conclave_api::token_auth::SecretAccess;
 use conclave_audit::Subject;
@@ -199,7 +200,9 @@ async fn describe_mounts(
     }
     let root = Namespace::root();
     for namespace in mounts.namespaces(&root, deadline).await?.iter().chain([&root]) {
-        for located_mount in mounts.all(namespace, deadline).await? {
+        let by_accessor = mounts.by_accessor(namespace, deadline).await?;
+        let own_stores = stores.iter().filter(|store| store.namespace == namespace.home);
+        for located_mount in own_stores.filter_map(|store| by_accessor.get(accessor_of(store))) {
             let mount = &located_mount.mount;
             let former_paths = mount
                 .moved

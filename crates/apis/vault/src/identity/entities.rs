@@ -356,7 +356,9 @@ pub(super) fn replace_members(
     replacements: &BTreeMap<String, Option<&str>>,
 ) -> Result<(), OperationError> {
     let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
-    for group in groups.all() {
+    let parents = replacements.keys().flat_map(|id| groups.parents_of(id));
+    let parents_by_id = BTreeMap::from_iter(parents.map(|group| (&group.id, group)));
+    for group in parents_by_id.into_values() {
         let member_ids: Vec<&String> = group
             .entities
             .iter()

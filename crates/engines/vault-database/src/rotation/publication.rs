@@ -18,7 +18,7 @@ use conclave_cluster::{
     model::{Action, Ciphertext, NameKey, SecretId, SecretRecord, SecretSettings},
 };
 use conclave_service::{
-    mounts::{Engine, LocatedMount},
+    mounts::{Engine, LocatedMount, MountMap},
     operations::{OperationError, Operations, WriteRules},
 };
 use conclave_types::{
@@ -70,7 +70,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// Resolves a path of the form `MOUNT/NAME` among the mounts of the role's namespace.
+    /// Resolves a path of the form `MOUNT/NAME` among these mounts of the role's namespace.
     pub(super) fn resolve(mounts: &[Arc<LocatedMount>], path: &str) -> Result<Self, VaultError> {
         let mount = mounts
             .iter()
@@ -144,7 +144,7 @@ impl Destination {
     pub(super) fn acquire(
         &self,
         command: &mut Command<'_>,
-        mounts: &[Arc<LocatedMount>],
+        mounts: &MountMap,
         role_secret: SecretId,
         login: Option<&Login>,
     ) -> Result<Publication, VaultError> {
@@ -171,11 +171,7 @@ impl Destination {
         command.change_records(|draft| {
             let previous = draft.get::<Publisher>(&name.namespace, &publication.record_name())?;
             // The roles of a disabled mount give way, so that a new mount can replace it.
-            let is_mounted = |publisher: &Publisher| {
-                mounts
-                    .iter()
-                    .any(|mount| mount.mount.accessor == publisher.accessor)
-            };
+            let is_mounted = |publisher: &Publisher| mounts.contains_key(&publisher.accessor);
             if previous.as_deref().is_some_and(is_mounted) {
                 return Err(OperationError::Invalid(format!(
                     "another static role already has this {FIELD}"
@@ -255,12 +251,14 @@ fn check_adoptable(record: &SecretRecord) -> Result<(), VaultError> {
 }
 
 impl Publication {
+    /// The secret's mount among the namespace's `mounts` by accessor. `None`: it is disabled.
+    pub(super) fn mount<'m>(&self, mounts: &'m MountMap) -> Option<&'m Arc<LocatedMount>> {
+        mounts.get(&self.accessor)
+    }
+
     /// The secret's path now. `None`: its mount is disabled.
-    pub(super) fn current_path(&self, mounts: &[Arc<LocatedMount>]) -> Option<String> {
-        let mount = mounts
-            .iter()
-            .find(|mount| mount.mount.accessor == self.accessor)?;
-        Some(format!("{}{}", mount.path, self.name))
+    pub(super) fn current_path(&self, mounts: &MountMap) -> Option<String> {
+        Some(format!("{}{}", self.mount(mounts)?.path, self.name))
     }
 
     pub(super) fn written_path(&self) -> &str {

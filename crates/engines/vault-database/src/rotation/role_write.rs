@@ -22,7 +22,7 @@ use conclave_cluster::{
 };
 use conclave_database_driver::StatementKind;
 use conclave_effects::pause;
-use conclave_service::{mounts::LocatedMount, operations::OperationError};
+use conclave_service::{mounts::MountMap, operations::OperationError};
 use conclave_types::{calendar, random::random_bytes};
 use conclave_vault::{
     call::Call,
@@ -522,8 +522,8 @@ async fn check_new_accounts(
 enum DestinationChange {
     None,
     Cleared,
-    /// With the namespace's mounts.
-    To(Destination, Vec<Arc<LocatedMount>>),
+    /// With the namespace's mounts by accessor.
+    To(Destination, Arc<MountMap>),
 }
 
 /// Resolves and authorizes the secret that the role publishes to after the write.
@@ -533,18 +533,25 @@ async fn check_destination(
     role: &StaticRole,
     fields: &Fields,
 ) -> Result<DestinationChange, VaultError> {
-    let mounts = call
-        .app
-        .mounts
-        .all(&call.address.namespace, call.deadline())
-        .await?;
+    let (namespace, deadline) = (&call.address.namespace, call.deadline());
+    let mounts = call.app.mounts.by_accessor(namespace, deadline).await?;
     let requested_path = fields.string(publication::FIELD)?.map(|path| path.to_string());
     let is_requested = requested_path.is_some();
     let current_path = || role.publication.as_ref()?.current_path(&mounts);
     let destination = match requested_path.or_else(current_path).as_deref() {
         None => return Ok(DestinationChange::None),
         Some("") => return Ok(DestinationChange::Cleared),
-        Some(path) => Destination::resolve(&mounts, path)?,
+        Some(path) => {
+            let candidates = match &role.publication {
+                // A second lookup could find another mount at this path.
+                Some(publication) if !is_requested => Vec::from_iter(publication.mount(&mounts).cloned()),
+                _ => {
+                    let paths = vec![path.to_owned()];
+                    call.app.mounts.overlapping(namespace, paths, deadline).await?
+                }
+            };
+            Destination::resolve(&candidates, path)?
+        }
     };
     destination.authorize(call, command)?;
     let is_same = match &role.publication {

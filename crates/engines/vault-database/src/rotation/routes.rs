@@ -134,7 +134,7 @@ async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError
         let mounts = call
             .app
             .mounts
-            .all(&call.address.namespace, call.deadline())
+            .by_accessor(&call.address.namespace, call.deadline())
             .await?;
         let path = publication.current_path(&mounts);
         if path.is_none() {
