@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `search` | the entry point: authorization, snapshots and pages |
 //! | `mounts` | the paths of all current and deleted mounts |
+//! | `mount_source` | keeps those up to date |
 //! | `location` | the filters on namespace, mount and secret |
 //! | `caller` | the filters on identity and principal |
 //! | `selector` | a resolved selection, and the test whether an entry matches it |
@@ -30,6 +31,7 @@ mod gaps;
 mod histogram;
 mod live;
 mod location;
+mod mount_source;
 mod mounts;
 mod prefilter;
 mod read_windows;

@@ -5,19 +5,16 @@ use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     printed_name,
 };
-use conclave_service::{
-    mounts::{DeletedMount, Engine, LocatedMount, MountMap, Mounts, Namespace, is_key_store},
-    operations::{OperationError, Operations},
-};
+use conclave_service::mounts::{Engine, LocatedMount, Namespace, is_key_store};
 use conclave_types::{
     grants::path_of_stored_namespace,
-    name::{FullName, NamespacePath, StoreName, StorePath},
+    name::{FullName, NamespacePath, StorePath},
 };
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap},
     sync::Arc,
 };
-use tokio::time::Instant;
 
 /// A mount that exists or existed.
 #[derive(Clone)]
@@ -48,43 +45,43 @@ pub struct KnownMount {
     pub live: Option<Arc<LocatedMount>>,
 }
 
-/// All mounts that exist or existed, by store.
-#[derive(Default)]
+/// All mounts that exist or existed, by store. A changed copy shares the other mounts.
+#[derive(Clone, Default)]
 pub struct MountDirectory {
-    by_store: BTreeMap<StorePath, KnownMount>,
+    by_store: RedBlackTreeMapSync<StorePath, KnownMount>,
     /// The stores of the current mounts, by full path.
-    current_stores: BTreeMap<String, StorePath>,
+    by_current_path: StoreIndex,
     /// The stores by each of [`KnownMount::names`].
     by_name: StoreIndex,
     /// The stores by the path of their namespace.
     by_namespace: StoreIndex,
     /// The stores of the moved mounts whose former paths are not all recorded.
-    stores_with_unknown_paths: BTreeSet<StorePath>,
+    stores_with_unknown_paths: StoreSet,
     /// The stores of the auth mounts.
-    auth_stores: BTreeSet<StorePath>,
+    auth_stores: StoreSet,
     /// The stores of the mounts that ever had a window for repeated reads.
-    windowed_stores: BTreeSet<StorePath>,
+    windowed_stores: StoreSet,
     /// The storage paths of all current and deleted namespaces.
     homes: BTreeSet<NamespacePath>,
     /// The namespaces that exist, by storage path.
-    live_namespaces: HashMap<String, Namespace>,
+    live_namespaces: Arc<HashMap<String, Namespace>>,
 }
 
-/// Stores by a key that several can share. No list is empty.
-#[derive(Default)]
-struct StoreIndex(HashMap<String, Vec<StorePath>>);
+type StoreSet = RedBlackTreeSetSync<StorePath>;
+
+/// Stores by a key that several can share. No set is empty.
+#[derive(Clone, Default)]
+struct StoreIndex(RedBlackTreeMapSync<String, StoreSet>);
 
 impl StoreIndex {
-    fn insert(&mut self, key: String, store: &StorePath) {
-        self.0.entry(key).or_default().push(store.clone());
-    }
-
-    fn remove(&mut self, key: &str, store: &StorePath) {
-        if let Some(stores) = self.0.get_mut(key) {
-            stores.retain(|other| other != store);
-            if stores.is_empty() {
-                self.0.remove(key);
-            }
+    /// Adds a store to a key, or removes it.
+    fn set(&mut self, key: String, store: &StorePath, is_member: bool) {
+        let mut stores = self.0.get(&key).cloned().unwrap_or_default();
+        set_member(&mut stores, store, is_member);
+        if stores.is_empty() {
+            self.0.remove_mut(&key);
+        } else {
+            self.0.insert_mut(key, stores);
         }
     }
 
@@ -94,51 +91,13 @@ impl StoreIndex {
     }
 }
 
-/// Everything that a [`MountDirectory`] is built from. Reading and comparing it visits no current mount.
-#[derive(Clone, PartialEq)]
-struct DirectorySource {
-    namespaces: Vec<NamespaceSource>,
-    /// The deleted mounts as JSON, which is only compared.
-    deleted_json: Vec<u8>,
-}
-
-/// The current mounts of one namespace.
-#[derive(Clone)]
-struct NamespaceSource {
-    namespace: Namespace,
-    /// The mount table's own map, which every change of a mount replaces. This reference keeps its address from being reused.
-    mounts: Arc<MountMap>,
-    /// The accessors of the identity mounts that have a key.
-    identities_with_keys: Vec<String>,
-}
-
-impl PartialEq for NamespaceSource {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.mounts, &other.mounts)
-            && self.namespace == other.namespace
-            && self.identities_with_keys == other.identities_with_keys
+fn set_member(stores: &mut StoreSet, store: &StorePath, is_member: bool) {
+    if is_member {
+        stores.insert_mut(store.clone());
+    } else {
+        stores.remove_mut(store);
     }
 }
-
-impl NamespaceSource {
-    async fn read(mounts: &Mounts, namespace: Namespace, deadline: Instant) -> Result<Self, OperationError> {
-        let is_identity = |engine: Engine| engine == Engine::Identity;
-        let mut identities_with_keys = Vec::new();
-        for located_mount in mounts.of_type(&namespace, is_identity, deadline).await? {
-            if mounts.has_keys(&located_mount, deadline).await? {
-                identities_with_keys.push(located_mount.mount.accessor.clone());
-            }
-        }
-        Ok(Self {
-            mounts: mounts.by_accessor(&namespace, deadline).await?,
-            namespace,
-            identities_with_keys,
-        })
-    }
-}
-
-/// The store of the CRUD API's `yaml://` secrets, which has no mount.
-const YAML_STORE: &str = "yaml";
 
 impl KnownMount {
     /// Whether this is its accessor, or the one that an import gave it.
@@ -238,125 +197,45 @@ impl KnownMount {
 }
 
 impl MountDirectory {
-    /// Reads the mounts from this node's applied state.
-    ///
-    /// The directory decides who may see an entry, so it must never be stale. Every call reads its source, and reuses the
-    /// last directory only if that is the same. It is cached with the root namespace's records, so sealing drops it.
-    pub(crate) async fn read(
-        mounts: &Mounts,
-        operations: &Operations,
-        deadline: Instant,
-    ) -> Result<Arc<Self>, OperationError> {
-        let root = Namespace::root();
-        let root_records = operations.registry().records(&root.home, deadline).await?;
-        let descendants = mounts.namespaces(&root, deadline).await?;
-        let mut namespaces = Vec::new();
-        for namespace in descendants.into_iter().chain([root]) {
-            namespaces.push(NamespaceSource::read(mounts, namespace, deadline).await?);
+    /// A directory of the namespaces that exist, without their mounts.
+    pub(crate) fn of_namespaces<'a>(namespaces: impl Iterator<Item = &'a Namespace>) -> Self {
+        let entries = namespaces.map(|namespace| (namespace.home.as_str().to_owned(), namespace.clone()));
+        Self {
+            live_namespaces: Arc::new(entries.collect()),
+            ..Self::default()
         }
-        // Read these last, so that a mount that is deleted concurrently is in one of the two lists.
-        let deleted_mounts = mounts.deleted(deadline).await?;
-        let source = DirectorySource {
-            namespaces,
-            deleted_json: serde_json::to_vec(&deleted_mounts).expect("a deleted mount is stored as JSON"),
-        };
-        let cached = root_records.derived(
-            "mount directory",
-            |(cached_source, _): &(DirectorySource, Arc<Self>)| *cached_source == source,
-            || {
-                Self::build(&source.namespaces, deleted_mounts)
-                    .map(|directory| (source.clone(), Arc::new(directory)))
-            },
-        )?;
-        Ok(cached.1.clone())
     }
 
-    fn build(
-        namespaces: &[NamespaceSource],
-        deleted_mounts: Vec<DeletedMount>,
-    ) -> Result<Self, OperationError> {
-        let mut directory = Self::default();
-        directory.insert(KnownMount::of_store(StorePath::setec()));
-        directory.insert(KnownMount {
-            path: format!("{YAML_STORE}://"),
-            ..KnownMount::of_store(StorePath {
-                namespace: NamespacePath::root(),
-                store: StoreName::new(YAML_STORE).expect("`yaml` is a valid store name"),
-            })
-        });
-        for source in namespaces {
-            let namespace = &source.namespace;
-            let home = namespace.home.as_str().to_owned();
-            directory.live_namespaces.insert(home, namespace.clone());
-            for (accessor, located_mount) in source.mounts.iter() {
-                let last_move = located_mount.mount.moved.clone();
-                directory.insert(KnownMount {
-                    store: located_mount.store(),
-                    namespace: namespace.path.as_str().to_owned(),
-                    path: located_mount.path.clone(),
-                    former_path: last_move.as_ref().map(|last_move| last_move.from.clone()),
-                    has_all_paths: last_move.as_ref().is_none_or(|last_move| last_move.has_all_paths),
-                    earlier_paths: last_move
-                        .map(|last_move| last_move.earlier_paths)
-                        .unwrap_or_default(),
-                    accessor: accessor.clone(),
-                    has_secrets: located_mount.mount.engine.is_readable(),
-                    has_keys: located_mount.mount.engine.has_keys()
-                        || source.identities_with_keys.contains(accessor),
-                    longest_read_window_s: located_mount.mount.config.longest_read_window,
-                    is_deleted: false,
-                    live: Some(located_mount.clone()),
-                });
-            }
-        }
-        for deleted_mount in deleted_mounts {
-            let store = deleted_mount.store()?;
-            directory.insert(KnownMount {
-                namespace: namespace_path(&store.namespace).to_owned(),
-                store,
-                path: deleted_mount.path,
-                has_all_paths: deleted_mount.has_all_paths || deleted_mount.former_path.is_none(),
-                former_path: deleted_mount.former_path,
-                earlier_paths: deleted_mount.earlier_paths,
-                accessor: deleted_mount.accessor,
-                has_secrets: deleted_mount.has_secrets,
-                has_keys: deleted_mount.has_keys,
-                longest_read_window_s: deleted_mount.longest_read_window_s.unwrap_or(0),
-                is_deleted: true,
-                live: None,
-            });
-        }
-        let current_mounts = directory.iter().filter(|mount| !mount.is_deleted);
-        directory.current_stores = current_mounts
-            .map(|mount| (mount.full_path(), mount.store.clone()))
-            .collect();
-        Ok(directory)
-    }
-
+    /// Adds a mount, or replaces the one with its store.
     pub(crate) fn insert(&mut self, mount: KnownMount) {
-        if let Some(replaced_mount) = self.by_store.get(&mount.store) {
-            for name in replaced_mount.names() {
-                self.by_name.remove(&name, &mount.store);
-            }
-            self.by_namespace.remove(&replaced_mount.namespace, &mount.store);
+        self.remove(&mount.store);
+        self.set_indexed(&mount, true);
+        self.homes.insert(mount.store.namespace.clone());
+        self.by_store.insert_mut(mount.store.clone(), mount);
+    }
+
+    pub(crate) fn remove(&mut self, store: &StorePath) {
+        if let Some(mount) = self.get(store).cloned() {
+            self.set_indexed(&mount, false);
+            self.by_store.remove_mut(store);
         }
+    }
+
+    fn set_indexed(&mut self, mount: &KnownMount, is_indexed: bool) {
         for name in mount.names() {
-            self.by_name.insert(name, &mount.store);
+            self.by_name.set(name, &mount.store, is_indexed);
         }
-        self.by_namespace.insert(mount.namespace.clone(), &mount.store);
+        self.by_namespace
+            .set(mount.namespace.clone(), &mount.store, is_indexed);
+        self.by_current_path
+            .set(mount.full_path(), &mount.store, is_indexed && !mount.is_deleted);
         for (stores, is_member) in [
             (&mut self.stores_with_unknown_paths, !mount.has_all_paths),
             (&mut self.auth_stores, mount.path.starts_with("auth/")),
             (&mut self.windowed_stores, mount.longest_read_window_s > 0),
         ] {
-            if is_member {
-                stores.insert(mount.store.clone());
-            } else {
-                stores.remove(&mount.store);
-            }
+            set_member(stores, &mount.store, is_indexed && is_member);
         }
-        self.homes.insert(mount.store.namespace.clone());
-        self.by_store.insert(mount.store.clone(), mount);
     }
 
     /// The mounts that have one of these [`KnownMount::names`], in the order of [`Self::iter`]. Different kinds of names can
@@ -380,7 +259,7 @@ impl MountDirectory {
         stores.filter_map(|store| self.get(store)).collect()
     }
 
-    /// The paths of all current and deleted namespaces, in no order. Every namespace has built-in mounts, so none is missing.
+    /// The paths of all current and deleted namespaces. Every namespace has built-in mounts, so none is missing.
     pub(crate) fn namespace_paths(&self) -> impl Iterator<Item = &String> {
         self.by_namespace.0.keys()
     }
@@ -419,9 +298,11 @@ impl MountDirectory {
 
     /// The current mounts whose full path starts with `prefix`, in path order.
     pub fn current_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a KnownMount> {
-        let entries = self.current_stores.range(prefix.to_owned()..);
+        let entries = self.by_current_path.0.range(prefix.to_owned()..);
         let entries = entries.take_while(move |(path, _)| path.starts_with(prefix));
-        entries.filter_map(|(_, store)| self.get(store))
+        entries
+            .flat_map(|(_, stores)| stores)
+            .filter_map(|store| self.get(store))
     }
 
     /// The mount of a store.
@@ -484,35 +365,13 @@ pub(crate) fn join(namespace: &str, path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mount_source::default_directory;
     use conclave_service::mounts::Mount;
-
-    fn root_with_default_mount() -> NamespaceSource {
-        let located_mount = LocatedMount {
-            namespace: Namespace::root(),
-            path: "secret/".to_owned(),
-            mount: Arc::new(Mount::default_mount()),
-        };
-        let accessor = located_mount.mount.accessor.clone();
-        NamespaceSource {
-            namespace: Namespace::root(),
-            mounts: Arc::new(MountMap::from_iter([(accessor, Arc::new(located_mount))])),
-            identities_with_keys: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn a_source_differs_after_any_of_its_parts_changed() {
-        let source = root_with_default_mount();
-        let (same, mut with_key, mut other_namespace) = (source.clone(), source.clone(), source.clone());
-        with_key.identities_with_keys.push("identity_1".to_owned());
-        other_namespace.namespace.uuid = "other".to_owned();
-        let sources = [same, with_key, other_namespace, root_with_default_mount()];
-        assert_eq!(sources.map(|other| other == source), [true, false, false, false]);
-    }
+    use conclave_types::name::StoreName;
 
     /// Mounts that share paths, were moved, deleted or imported, or replace an earlier entry.
     fn varied_directory() -> MountDirectory {
-        let mut directory = MountDirectory::build(&[root_with_default_mount()], Vec::new()).unwrap();
+        let mut directory = default_directory();
         let known_mount = |field: &str| KnownMount::of_store(StorePath::from_store_field(field).unwrap());
         for (field, path, former_path, has_all_paths) in [
             ("kv_7", "replaced/", None, false),
@@ -612,7 +471,7 @@ mod tests {
 
     #[test]
     fn auth_mounts_and_namespaces_are_indexed() {
-        let mut directory = MountDirectory::build(&[root_with_default_mount()], Vec::new()).unwrap();
+        let mut directory = default_directory();
         let root = NamespacePath::root();
         directory.insert(KnownMount {
             path: "auth/userpass/".to_owned(),

@@ -9,7 +9,7 @@ use conclave_audit::AuditEntry;
 use conclave_cluster::model::{Action, AuditRecord, NameHmac, NameKey, OutcomeKind};
 use conclave_proto::identity::AuditIdentity;
 use conclave_seal::Keyring;
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::OnceLock};
 
 /// A selector's filters as keyed hashes, and the hashes that one scan has found not to match.
 pub(crate) struct Prefilter<'a> {
@@ -21,8 +21,8 @@ pub(crate) struct Prefilter<'a> {
     pub(crate) principals: Option<HashSet<NameHmac>>,
     /// The principal that the identity filter names.
     pub(crate) identity_principal: Option<NameHmac>,
-    /// The namespace and store hashes of the mounts that are not selected.
-    other_stores: HashSet<(NameHmac, NameHmac)>,
+    /// The namespace and store hashes of the mounts that are not selected. A search by name seldom needs them.
+    other_stores: OnceLock<HashSet<(NameHmac, NameHmac)>>,
     other_names: HashSet<NameKey>,
     other_principals: HashSet<NameHmac>,
 }
@@ -33,12 +33,6 @@ const REMEMBERED_MAX: usize = 200_000;
 impl<'a> Prefilter<'a> {
     pub(crate) fn new(selector: &'a Selector, keyring: &'a Keyring) -> Self {
         let names = selector.exact_secrets();
-        let is_other = |store| selector.stores().is_some_and(|stores| !stores.contains(store));
-        let others = selector
-            .mounts
-            .iter()
-            .filter(|mount| mount.is_reportable() && is_other(&mount.store));
-        let others = others.map(|mount| keyring.store_name_key(&mount.store));
         Self {
             selector,
             keyring,
@@ -58,7 +52,7 @@ impl<'a> Prefilter<'a> {
                 }
                 _ => None,
             },
-            other_stores: others.map(|key| (key.namespace, key.store)).collect(),
+            other_stores: OnceLock::new(),
             other_names: HashSet::new(),
             other_principals: HashSet::new(),
         }
@@ -68,13 +62,13 @@ impl<'a> Prefilter<'a> {
     pub(crate) fn may_match(&self, record: &AuditRecord) -> bool {
         // A move has the key of the old name, and also matches by the new one.
         let is_move = record.action == Action::Move && record.outcome == OutcomeKind::Done;
+        let key_match = self.key_match(record);
         let is_elsewhere = |key: NameKey| {
-            self.other_stores.contains(&(key.namespace, key.store))
+            (!key_match.location && self.other_stores().contains(&(key.namespace, key.store)))
                 || (!is_move && self.other_names.contains(&key))
         };
         // Any caller may have created the selected token.
         let may_create_token = matches!(record.action, Action::Grant | Action::Login);
-        let key_match = self.key_match(record);
         self.selector
             .matches_plaintext(record.time_ms, record.action, record.outcome)
             && (self.names.is_none() || key_match.location || is_move || may_be_aggregated(record))
@@ -127,6 +121,18 @@ impl<'a> Prefilter<'a> {
             };
             self.selector.matches_given(entry, key_match)
         }
+    }
+
+    fn other_stores(&self) -> &HashSet<(NameHmac, NameHmac)> {
+        self.other_stores.get_or_init(|| {
+            let Some(stores) = self.selector.stores() else {
+                return HashSet::new();
+            };
+            let mounts = self.selector.mounts.iter();
+            let others = mounts.filter(|mount| mount.is_reportable() && !stores.contains(&mount.store));
+            let keys = others.map(|mount| self.keyring.store_name_key(&mount.store));
+            keys.map(|key| (key.namespace, key.store)).collect()
+        })
     }
 
     fn key_match(&self, record: &AuditRecord) -> KeyMatch {

@@ -5,6 +5,7 @@ use crate::{
     caller::{ENTITY, IdentityFilter, find_auth_mounts, moved_auth_mounts},
     gaps, invalid,
     location::LocationFilter,
+    mount_source::read_directory,
     mounts::MountDirectory,
     scan::{FoundEntry, LogSnapshot, ScanOptions},
     selector::Selector,
@@ -92,7 +93,7 @@ impl AuditSearch {
 
     /// The current and deleted mounts, from this node's applied state.
     pub async fn mounts(&self, deadline: Instant) -> Result<Arc<MountDirectory>, OperationError> {
-        Box::pin(MountDirectory::read(&self.mounts, &self.operations, deadline)).await
+        Box::pin(read_directory(&self.mounts, &self.operations, deadline)).await
     }
 
     /// Resolves the paths and names in a selection, against this node's applied state.

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// A mount that was disabled, or whose namespace was deleted. New fields must have defaults.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeletedMount {
     /// Its store, as in [`StorePath::store_field`].
     store: Option<String>,
