@@ -166,7 +166,11 @@ async fn the_printed_commands_follow_moved_mounts() {
     }
     root.delete("eu/sys/mounts/gone").await.expect(204);
     for noun in ["team", "app"] {
-        paste_advice(&fixture, &format!("{noun} show a --namespace eu")).await;
+        let show = format!("{noun} show a --namespace eu");
+        let output = fixture.run(&show).await;
+        assert_contains(&output, "and revoke the access in deleted mounts:");
+        assert!(!output.contains("sys/mounts/keys/"), "{output}");
+        paste_advice(&fixture, &show).await;
         let list = fixture.run(&format!("{noun} list --namespace eu")).await;
         assert_contains(
             &list,
@@ -226,7 +230,7 @@ async fn swapped_mounts_are_reported_until_the_printed_commands_follow_them() {
     for noun in ["team", "app"] {
         // Another change does not hide it, and its own grant is for the present mount.
         let output = fixture.run(&format!("{noun} update a --read s1//z/")).await;
-        assert_contains(&output, "applies to a different mount");
+        assert_contains(&output, "`read s1//x/` was granted in a different mount");
         assert_contains(&fixture.run(&format!("{noun} list")).await, "  incomplete");
         paste_advice(&fixture, &format!("{noun} show a")).await;
         let list = fixture.run(&format!("{noun} list")).await;
@@ -247,7 +251,7 @@ async fn swapped_mounts_can_be_accepted() {
     let output = fixture.run("team show a").await;
     assert_no_command(&output);
     assert_contains(&output, "already names s2/x/");
-    assert_contains(&output, "`update --accept-mounts` accepts that");
+    assert_contains(&output, "`update --accept-mounts` gives the access");
     let output = fixture.run("team update a --read s1//y/ --accept-mounts").await;
     assert_contains(&output, "this update accepts that");
     assert_contains(&fixture.run("team list").await, "  complete");
@@ -316,7 +320,7 @@ async fn only_accept_mounts_accepts_a_replaced_mount() {
     assert!(!check.status.success(), "{check:?}");
     assert_contains(
         &String::from_utf8_lossy(&check.stdout),
-        "now applies to a different mount",
+        "The access in d/ was granted in a different mount",
     );
     for (noun, unchanged) in [("team", "--user ann"), ("app", "--approle")] {
         // The first changes the level, and the others change nothing.
@@ -392,6 +396,131 @@ async fn a_new_mount_above_or_below_the_old_path_is_reported() {
         assert_contains(
             &fixture.run(&format!("team show {name}")).await,
             &format!("now applies to a different mount, {new}/"),
+        );
+    }
+}
+
+async fn create_mount(fixture: &Fixture, path: &str, kind: &str) {
+    let path = format!("sys/mounts/{path}");
+    fixture.root.post(&path, json!({"type": kind})).await.expect(204);
+}
+
+async fn policy_text(fixture: &Fixture, name: &str) -> String {
+    let policy = fixture.root.get(&format!("sys/policies/acl/{name}")).await.json();
+    policy["data"]["policy"].as_str().expect("a text").to_owned()
+}
+
+#[tokio::test]
+async fn an_update_gives_no_new_access_to_a_replaced_mount() {
+    let fixture = Fixture::start().await;
+    let issuer = Issuer::set_up(&fixture).await;
+    let bob = issuer.log_in(&fixture, "bob", &[]).await;
+    create_kv(&fixture, "m").await;
+    fixture
+        .run("team create g --read m//web/ --user bob@example.org")
+        .await;
+    remount(&fixture, "m", "m2").await;
+    fixture.run("team update g --read z/").await;
+    create_kv(&fixture, "m").await;
+    let secret = json!({"data": {"value": "x"}});
+    fixture
+        .root
+        .post("m/data/web/x", secret.clone())
+        .await
+        .expect(200);
+    for options in ["--read y/", "--revoke y/", "--mount m --write /"] {
+        let output = fixture.run(&format!("team update g {options}")).await;
+        assert_contains(&output, "adds no access for it");
+        bob.get("m/data/web/x").await.expect(403);
+        bob.post("m/data/web/x", secret.clone()).await.expect(403);
+        assert_eq!(fixture.json("team show g").await["state"], "incomplete");
+    }
+    fixture.run("team update g --accept-mounts").await;
+    bob.get("m/data/web/x").await.expect(200);
+    bob.post("m/data/web/x", secret).await.expect(403);
+    assert_eq!(fixture.json("team show g").await["state"], "complete");
+}
+
+#[tokio::test]
+async fn a_removal_writes_no_rules_for_a_mount_of_another_type() {
+    let fixture = Fixture::start().await;
+    for (path, kind) in [("m", "kv-v2"), ("n", "kv-v2"), ("s", "ssh")] {
+        create_mount(&fixture, path, kind).await;
+    }
+    let access = "--read m//web/ --read-secret n//one --use s/issue/r --read z/";
+    fixture.run(&format!("team create a {access}")).await;
+    fixture.run(&format!("app create a {access} --approle")).await;
+    for (path, kind) in [("m", "kv"), ("n", "kv-v2"), ("s", "pki")] {
+        remount(&fixture, path, &format!("{path}2")).await;
+        create_mount(&fixture, path, kind).await;
+    }
+    for noun in ["team", "app"] {
+        let output = fixture.run(&format!("{noun} update a --revoke z/")).await;
+        assert_contains(&output, "`read-secret n//one` was granted in a different mount");
+        let policy = policy_text(&fixture, &format!("{noun}-a")).await;
+        assert_contains(&policy, "path \"n/data/one\"");
+        for path in ["m/web/*", "s/sign/r"] {
+            assert!(!policy.contains(&format!("path \"{path}\"")), "{policy}");
+        }
+    }
+    let check = fixture.command(&fixture.root, "app check a").output().await;
+    let output = check.expect("it runs").stdout;
+    assert_contains(&String::from_utf8_lossy(&output), "The access in m/, n/, s/ was");
+}
+
+#[tokio::test]
+async fn an_edited_team_reports_a_replaced_mount_and_allows_removals() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team create a --read m//web/ --read z/").await;
+    let rule = r#"path "m/*" { capabilities = ["read"] }"#;
+    let policy = format!("{}\n{rule}\n", policy_text(&fixture, "team-a").await);
+    fixture.root.write_policy("team-a", &policy).await;
+    remount(&fixture, "m", "m2").await;
+    create_mount(&fixture, "m", "kv").await;
+    let output = fixture.run("team show a").await;
+    assert_contains(&output, "It was edited");
+    assert_contains(&output, "The path m/ now has a different mount");
+    assert_contains(&output, "The mount of m/web/ is now at m2/");
+    fixture.run("team update a --revoke z/").await;
+    let policy = policy_text(&fixture, "team-a").await;
+    assert_contains(&policy, rule);
+    assert!(!policy.contains("path \"m/web/*\""), "{policy}");
+}
+
+#[tokio::test]
+async fn accepting_is_not_advised_for_a_mount_that_cannot_serve_the_grant() {
+    let fixture = Fixture::start().await;
+    create_mount(&fixture, "tr", "transit").await;
+    fixture.run("team create a --use tr/encrypt/k").await;
+    remount(&fixture, "tr", "tr2").await;
+    create_kv(&fixture, "tr").await;
+    let output = fixture.run("team show a").await;
+    assert_contains(&output, "The path tr/ now has a different mount");
+    assert!(!output.contains("--accept-mounts"), "{output}");
+}
+
+#[tokio::test]
+async fn a_team_whose_provider_was_deleted_names_the_choices() {
+    let fixture = Fixture::start().await;
+    let _issuer = Issuer::set_up(&fixture).await;
+    for name in ["a", "b"] {
+        fixture
+            .run(&format!("team create {name} --read shared/ --sso-group g"))
+            .await;
+    }
+    fixture.run("sso delete --yes").await;
+    let output = fixture.run("team show a").await;
+    assert_contains(&output, "`conclave sso setup`");
+    assert!(!output.contains("finishes it"), "{output}");
+    paste_advice(&fixture, "team show a").await;
+    let _issuer = Issuer::set_up(&fixture).await;
+    assert_contains(&fixture.run("team show b").await, "finishes it");
+    fixture.run("team update b").await;
+    for name in ["a", "b"] {
+        assert_eq!(
+            fixture.json(&format!("team show {name}")).await["state"],
+            "complete"
         );
     }
 }

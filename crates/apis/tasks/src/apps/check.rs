@@ -28,6 +28,7 @@ use conclave_types::random::random_bytes;
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Stands for a secret that no rule names.
 const ANY_NAME: &str = "…";
@@ -41,11 +42,13 @@ pub async fn check(api: Api, request: CheckRequest) -> Result<AppCheck, TaskErro
     let (settings, mut permissions) = (validate_stored(settings)?, Permissions::default());
     let mounts = KvMounts::find(&api, &mut permissions, &settings.access, &settings.grants).await?;
     permissions.check(&api).await?;
-    let mut targets = mounts.targets(&settings.access, &settings.grants).into_iter();
-    if let Some(target) = targets.find(|target| target.is_replaced(policy.accessor(&target.key))) {
+    let mut targets = mounts.targets(&settings.access, &settings.grants);
+    targets.retain(|target| target.is_replaced(policy.accessor(&target.key)));
+    if !targets.is_empty() {
+        let paths = BTreeSet::from_iter(targets.iter().map(|target| format!("{}/", target.path)));
         let summary = format!(
-            "The access in {}/ now applies to a different mount; `app show` says how to continue.",
-            target.path
+            "The access in {} was granted in a different mount than the one there now; `app show` says how to continue.",
+            Vec::from_iter(paths).join(", ")
         );
         return Ok(failure(CheckMethod::Policies, summary));
     }
@@ -117,10 +120,10 @@ async fn run_with(
     credential: Option<&SecretText>,
     needs: Vec<Need>,
 ) -> Result<AppCheck, TaskError> {
-    if let Some(mount) = mounts.missing(&[], &settings.grants).first() {
+    if let Some(line) = mounts.missing(&[], &settings.grants).first() {
         return Ok(failure(
             CheckMethod::Policies,
-            format!("No mount serves {mount}."),
+            format!("No mount serves `{line}`."),
         ));
     }
     let Some(credential) = credential else {

@@ -188,7 +188,7 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
     let mut role = role::build(&setup, path.clone(), &settings);
     let binding = aws::keep_binding(api, &mut plan, &settings.login, &mut role).await?;
     let wanted = Wanted {
-        rules: kv_mounts.rules(&settings.access, &settings.grants),
+        rules: kv_mounts.accepted_rules(&plan, &settings.access, &settings.grants),
         objects: vec![role],
         settings,
     };
@@ -225,7 +225,7 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
     }
     // Nothing may fail from here on, or the secret ID would be lost.
     let mut check = None;
-    // The check would pass with a replaced mount, of which the report warns.
+    // The check says nothing useful about a replaced mount, of which the report warns.
     if has_role && !report.dry_run && app.status.state != SetupState::Incomplete {
         let credential = secret_id.as_ref().map(|new| &new.secret_id);
         match check::run(api, &app.name, &app.settings, &kv_mounts, credential).await {

@@ -27,8 +27,8 @@ pub(crate) struct Plan {
     pub(crate) removal: Removal,
     /// The new [`Record::accessors`].
     pub(super) accessors: BTreeMap<String, String>,
-    /// Whether a grant's mount was replaced, and the request does not accept that.
-    pub(super) has_replaced_mount: bool,
+    /// The keys of the grants whose mount was replaced, unless the request accepts that.
+    pub(super) replaced_grants: BTreeSet<String>,
     pub(super) policy: Option<StoredPolicy>,
     /// The recorded path of the auth method, if that has moved since.
     pub(crate) moved_from: Option<String>,
@@ -84,7 +84,7 @@ impl Plan {
             moved_from: None,
             removal: Removal::default(),
             accessors: BTreeMap::new(),
-            has_replaced_mount: false,
+            replaced_grants: BTreeSet::new(),
             policy: view.map(|view| StoredPolicy::from_view(&setup, &view)),
             setup,
             permissions,
@@ -228,7 +228,7 @@ impl Plan {
             }
             let state = if changes.keeps_edits() {
                 SetupState::Edited
-            } else if self.has_replaced_mount {
+            } else if !self.replaced_grants.is_empty() {
                 SetupState::Incomplete
             } else {
                 SetupState::Complete

@@ -96,7 +96,7 @@ pub(super) async fn compare_grants(
     removal.policies = access::policies(&plan.setup, &old.grants);
     removal.policies.retain(|name| !kept_policies.contains(name));
     removal.kept_policies = kept_policies;
-    removal.old_rules = match plan
+    let old_rules = match plan
         .policy
         .as_ref()
         .filter(|policy| !policy.is_edited && policy.rules != Rules::default())
@@ -104,9 +104,11 @@ pub(super) async fn compare_grants(
         Some(policy) => policy.rules.clone(),
         None => {
             let mounts = KvMounts::find(api, &mut Permissions::default(), &old.access, &old.grants).await?;
-            mounts.rules(&old.access, &old.grants)
+            mounts.accepted_rules(plan, &old.access, &old.grants)
         }
     };
+    let removal = &mut plan.removal;
+    removal.old_rules = old_rules;
     let [old, new] = [&removal.old_rules, rules].map(|rules| BTreeSet::from_iter(rules.iter()));
     removal.changed_paths = old
         .symmetric_difference(&new)

@@ -32,6 +32,17 @@ impl Rules {
         self.0.len() > count
     }
 
+    /// Keeps only what `accepted` or `stored` has for the same path. A rule that narrows one of `accepted` stays, even if empty.
+    pub(super) fn limit_to(&mut self, accepted: &Self, stored: &Self) {
+        self.0.retain(|path, capabilities| {
+            let outer = accepted.deciding_rule(path);
+            let narrows = outer.is_some_and(|outer| !outer.is_subset(capabilities));
+            let limits = [accepted.0.get(path), stored.0.get(path)];
+            capabilities.retain(|name| limits.iter().flatten().any(|limit| limit.contains(name)));
+            narrows || limits.iter().any(Option::is_some)
+        });
+    }
+
     /// The rules that allow only what both allow.
     pub(crate) fn intersection(&self, other: &Self) -> Self {
         let mut rules = BTreeMap::new();

@@ -81,6 +81,12 @@ pub async fn show(api: Api, request: ShowRequest) -> Result<Team, TaskError> {
         match lookup.filter(|_| !permissions.has_denial()) {
             Some(Some(external)) => group_ids.retain(|id| *id != external.id),
             Some(None) => {
+                let method_path = format!("sys/auth/{}", group.auth_path);
+                if groups::provider(&mounts, &group).is_none()
+                    && status.objects.iter().all(|object| object.path != method_path)
+                {
+                    status::add_object(&mut status, "auth method", method_path, ObjectState::Missing);
+                }
                 status::add_object(&mut status, "group alias", path, ObjectState::Missing);
                 if let Some(external) = groups::find_created(&api, &group).await? {
                     group_ids.retain(|id| *id != external.id);
@@ -189,7 +195,7 @@ async fn write(api: &Api, request: TeamRequest, expectation: Expectation) -> Res
         settings.provider_groups = groups;
     }
     let wanted = Wanted {
-        rules: kv_mounts.rules(&settings.access, &settings.grants),
+        rules: kv_mounts.accepted_rules(&plan, &settings.access, &settings.grants),
         objects: vec![group],
         settings,
     };

@@ -54,9 +54,13 @@ impl Setup<'_> {
                 objects_table(self.status)
             );
         }
-        if self.status.state != SetupState::Incomplete || !has_mount(ObjectState::Missing) {
-            return status_text(self.status, &update, &delete);
-        }
+        let text = status_text(self.status, &update, &delete);
+        let introduction = match self.status.state {
+            _ if !has_mount(ObjectState::Missing) => return text,
+            SetupState::Complete | SetupState::Removing => return text,
+            SetupState::Incomplete => format!("{}\n\nIt is incomplete.", objects_table(self.status)),
+            SetupState::Edited => format!("{text}\n\nUndo the edit before you accept or follow a mount."),
+        };
         let lost = self.lost_access(names);
         let advice = match engine_mounts(session.client(), session.namespace(), |_| true).await {
             // An older node does not report which access is affected.
@@ -69,11 +73,7 @@ impl Setup<'_> {
             }
             Err(error) => format!("A mount is missing, and it is unknown whether it was moved: {error}"),
         };
-        format!(
-            "{}\n\nIt is incomplete. {}",
-            objects_table(self.status),
-            escape_invisible(&advice)
-        )
+        format!("{introduction} {}", escape_invisible(&advice))
     }
 
     /// The prefixes and the single secrets.
@@ -135,12 +135,18 @@ impl Setup<'_> {
         // `--mount` names one mount and excludes `--use`, so each KV mount needs a command of its own.
         let mut additions = BTreeMap::<Option<String>, Vec<String>>::new();
         let (mut revocations, mut facts, mut doubts) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut purpose = "To follow the move";
         for access in lost {
             revocations.extend(["--revoke".to_owned(), access.line.clone()]);
-            if let Some(path) = mounts_by_path.keys().find(|path| access.is_in(path)) {
+            if let Some((path, mount)) = mounts_by_path.iter().find(|(path, _)| access.is_in(path)) {
                 facts.insert(format!(
-                    "The access in {path} now applies to a different mount; `update --accept-mounts` accepts that."
+                    "The path {path} now has a different mount, to which any remaining rules apply."
                 ));
+                if access.fits(mount, names) {
+                    facts.insert(format!(
+                        "`update --accept-mounts` gives the access in the mount now at {path}."
+                    ));
+                }
             }
             let mut accessor = access.accessor.as_ref();
             // 0.4 recorded no accessors.
@@ -185,6 +191,7 @@ impl Setup<'_> {
                         access.path
                     )),
                 };
+                purpose = "To follow the move, and revoke the access in deleted mounts";
                 continue;
             };
             facts.insert(format!("The mount of {} is now at {to}.", access.path));
@@ -255,7 +262,7 @@ impl Setup<'_> {
             words.extend(options);
             commands.push(command("update", &words));
         }
-        format!("{facts} To follow the move:\n\n{}", commands.join(" &&\n"))
+        format!("{facts} {purpose}:\n\n{}", commands.join(" &&\n"))
     }
 }
 
@@ -264,6 +271,14 @@ impl LostAccess {
         match &self.entry {
             Some(entry) => entry.mount == mount,
             None => self.path.starts_with(mount),
+        }
+    }
+
+    /// Whether it can be granted in this mount, which is at its path.
+    fn fits(&self, mount: &MountDescription, names: &PrefixNames) -> bool {
+        match &self.entry {
+            Some(entry) => mount.kv_version.is_some() || names.describe_role(entry).is_some(),
+            None => self.path_in(mount).is_some(),
         }
     }
 

@@ -6,7 +6,10 @@ use crate::{
     access::{AccessArgs, AccessChange, PrefixNames, Repair, Setup},
     effective,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
-    report::{list_all, listed_state, print_result, properties, query, run_task, state_name},
+    report::{
+        command_line, list_all, listed_state, objects_table, print_result, properties, query, run_task,
+        state_name,
+    },
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::vault::{NamespaceArgs, VaultSession};
@@ -14,10 +17,10 @@ use conclave_cli_history::ObjectHistory;
 use conclave_cli_io::{
     CliError,
     if_exists::IfExists,
-    output::{Format, table},
+    output::{Format, escape_invisible, table},
 };
 use conclave_proto::tasks::{
-    SetupState, ShowRequest,
+    ObjectState, SetupState, ShowRequest,
     teams::{self, OtherMember, ProviderGroup, TeamRequest, TeamResult, TeamUser},
 };
 use futures::{FutureExt, future::LocalBoxFuture};
@@ -173,7 +176,16 @@ impl TeamCommand {
                     grants: &team.settings.grants,
                     status: &team.status,
                 };
-                let status = setup.status_text(session, &names).await;
+                let mut status = setup.status_text(session, &names).await;
+                if let Some(advice) = missing_provider_advice(session, &team) {
+                    // `update` alone does not finish it.
+                    let is_only_advice =
+                        team.status.state == SetupState::Incomplete && team.status.lost_mounts.is_empty();
+                    status = match is_only_advice {
+                        true => format!("{}\n\nIt is incomplete. {advice}", objects_table(&team.status)),
+                        false => format!("{status}\n\n{advice}"),
+                    };
+                }
                 let mut paragraphs = vec![
                     describe(&team, &names),
                     effective::access_text(team.effective_access.as_ref()),
@@ -335,6 +347,36 @@ async fn write(
         format,
         vec![describe(&result.team, names)],
     )
+}
+
+/// The choices for the groups whose auth method no longer exists.
+fn missing_provider_advice(session: &VaultSession, team: &teams::Team) -> Option<String> {
+    let mut groups = team.settings.groups();
+    groups.retain(|group| {
+        let path = format!("sys/auth/{}", group.auth_path);
+        let mut objects = team.status.objects.iter();
+        objects.any(|object| object.path == path && object.state == ObjectState::Missing)
+    });
+    if groups.is_empty() || team.status.state == SetupState::Removing {
+        return None;
+    }
+    let (lines, mut words) = (
+        describe_groups(&groups),
+        vec!["team", "update", team.name.as_str()],
+    );
+    let update = command_line(session, &words);
+    words.extend(
+        lines
+            .iter()
+            .flat_map(|line| ["--remove-sso-group", line.as_str()]),
+    );
+    Some(escape_invisible(&format!(
+        "The provider of {} was deleted or moved. Set it up again, for example with `{}`, and then run `{update}`. \
+         Or remove its groups, which you can then add at another provider:\n\n{}",
+        lines.join(", "),
+        command_line(session, &["sso", "setup"]),
+        command_line(session, &words)
+    )))
 }
 
 fn row(team: &teams::Team, names: &PrefixNames) -> [String; 5] {

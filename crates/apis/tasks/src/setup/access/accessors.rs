@@ -1,8 +1,11 @@
 //! Which mount each grant was given in. A policy names paths, so it also applies to any later mount at such a path.
 
 use super::{KvMounts, entries, used_paths};
-use crate::setup::plan::Plan;
-use conclave_proto::tasks::{Access, Grant};
+use crate::setup::{plan::Plan, rules::Rules};
+use conclave_proto::{
+    kinds::EngineKind,
+    tasks::{Access, Grant},
+};
 use std::collections::BTreeMap;
 
 /// The mount that a grant reaches now.
@@ -10,7 +13,9 @@ pub(crate) struct Target {
     pub(crate) key: String,
     /// What the grant names, whatever its level.
     subject: String,
-    /// The mount's path, without a final slash. For an operation that no mount serves, the whole path.
+    /// The grant as `show` prints it.
+    pub(super) line: String,
+    /// The mount's path, without a final slash.
     pub(crate) path: String,
     /// `None` if no mount serves the grant.
     pub(crate) accessor: Option<String>,
@@ -26,26 +31,62 @@ impl Target {
 
 impl KvMounts {
     pub(crate) fn targets(&self, access: &[Access], grants: &[Grant]) -> Vec<Target> {
-        let target = |key: String, subject: String, path: &str, is_served: bool| Target {
+        let target = |key: String, subject: String, line: String, path: &str, is_served: bool| Target {
             key,
             subject,
+            line,
             path: path.trim_end_matches('/').to_owned(),
             accessor: is_served.then(|| self.engines[path].accessor.clone()),
         };
         let mut targets = Vec::new();
         for entry in entries(access, grants) {
-            let is_served = self.directories(&entry).is_some() || self.credentials(&entry).is_some();
+            let credentials = self.credentials(&entry);
+            let is_served = self.directories(&entry).is_some() || credentials.is_some();
             let subject = format!("{}/{}", entry.mount, entry.prefix);
-            targets.push(target(entry.key(), subject, &entry.mount, is_served));
+            let line = match credentials {
+                Some(credentials) => format!("use {}", credentials.path),
+                None if entry.prefix.ends_with('/') => {
+                    format!("{} {}", entry.level.as_str(), self.printed(&entry))
+                }
+                None => Grant::secret(entry.clone()).printed(&self.namespace, &self.default_path),
+            };
+            targets.push(target(entry.key(), subject, line, &entry.mount, is_served));
         }
         for path in used_paths(grants) {
-            targets.push(match self.operation(path).and(self.split(path)) {
-                Some((mount, _)) => target(path.to_owned(), path.to_owned(), mount, true),
-                None => target(path.to_owned(), path.to_owned(), path, false),
+            let (key, line, parts) = (path.to_owned(), format!("use {path}"), self.split(path));
+            // The subject has an entry's form, because `ssh/issue/ROLE` becomes an entry if a PKI mount takes that path.
+            let subject = parts.map_or_else(|| key.clone(), |(mount, rest)| format!("{mount}/{rest}/"));
+            targets.push(match self.operation(path).and(parts) {
+                Some((mount, _)) => target(key, subject, line, mount, true),
+                None => target(key, subject, line, former_mount(path).unwrap_or(path), false),
             });
         }
         targets
     }
+
+    /// The rules to write. A grant whose mount was replaced keeps at most those that the policy has. Dropping them could give
+    /// access too, because a read rule overrides any broader write rule.
+    pub(crate) fn accepted_rules(&self, plan: &Plan, access: &[Access], grants: &[Grant]) -> Rules {
+        let mut rules = self.rules(access, grants);
+        if let Some(policy) = plan.policy.as_ref().filter(|_| !plan.replaced_grants.is_empty()) {
+            let is_accepted = |entry: &Access| !plan.replaced_grants.contains(&entry.key());
+            let (mut access, mut grants) = (access.to_vec(), grants.to_vec());
+            access.retain(is_accepted);
+            grants.retain(|grant| match grant {
+                Grant::Use { path } => !plan.replaced_grants.contains(path),
+                _ => grant.as_entry().as_ref().is_none_or(is_accepted),
+            });
+            rules.limit_to(&self.rules(&access, &grants), &policy.rules);
+        }
+        rules
+    }
+}
+
+/// The mount in the path of an operation that no mount serves: what precedes a known route and the name.
+fn former_mount(path: &str) -> Option<&str> {
+    let (directory, _) = path.rsplit_once('/')?;
+    let mut routes = EngineKind::all().flat_map(|kind| kind.traits().use_routes);
+    routes.find_map(|known| directory.strip_suffix(known.route)?.strip_suffix('/'))
 }
 
 /// Plans which accessors to record. An old grant keeps its own, even at a new level, unless the request accepts the present mounts.
@@ -53,7 +94,7 @@ pub(super) fn record(plan: &mut Plan, targets: Vec<Target>, old_targets: Vec<Tar
     let old_keys = BTreeMap::from_iter(old_targets.into_iter().map(|old| (old.subject, old.key)));
     let advice = match accept_mounts {
         true => "this update accepts that",
-        false => "`show` says how to continue",
+        false => "this update adds no access for it, and `show` says how to continue",
     };
     for target in targets {
         let granted = match (old_keys.get(&target.subject), &plan.policy) {
@@ -61,10 +102,12 @@ pub(super) fn record(plan: &mut Plan, targets: Vec<Target>, old_targets: Vec<Tar
             _ => target.accessor.clone(),
         };
         if target.is_replaced(granted.as_ref()) {
-            plan.has_replaced_mount = !accept_mounts;
+            if !accept_mounts {
+                plan.replaced_grants.insert(target.key.clone());
+            }
             plan.warn(format!(
-                "`{}` applies to a different mount than it was granted in; {advice}",
-                target.key
+                "`{}` was granted in a different mount than the one at its path now; {advice}",
+                target.line
             ));
         }
         if let Some(accessor) = target.accessor.filter(|_| accept_mounts).or(granted) {

@@ -197,11 +197,11 @@ impl KvMounts {
         })
     }
 
-    /// The mounts that are named but do not exist, without a final slash. Only the whole path of an operation is known.
+    /// The grants that no mount serves, as `show` prints them.
     pub(crate) fn missing(&self, access: &[Access], grants: &[Grant]) -> BTreeSet<String> {
         let mut targets = self.targets(access, grants);
         targets.retain(|target| target.accessor.is_none());
-        targets.into_iter().map(|target| target.path).collect()
+        targets.into_iter().map(|target| target.line).collect()
     }
 
     /// `None` unless the entry reads the credentials of one role.
