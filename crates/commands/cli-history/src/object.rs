@@ -15,6 +15,7 @@ use conclave_cli_io::{
     output::{Format, one_line},
 };
 use conclave_proto::history::{ConfigurationFilter, HistoryQuery, SecretFilter};
+use conclave_types::shell::namespace_option;
 use std::collections::BTreeSet;
 
 // No doc comment: clap would make it the description of a command.
@@ -69,7 +70,11 @@ impl ObjectHistory {
         let changes = Changes::read(&self.scope.connection.client()?, queries, self.extent.limit).await?;
         changes.print(format, text::details)?;
         if format == Format::Text && objects.iter().any(|&(kind, _)| kind == "person") {
-            format.print_stderr("For memberships of groups and teams: conclave history --kind group");
+            let mut command = "conclave history --kind group".to_owned();
+            if self.scope.is_explicit() {
+                command.push_str(&namespace_option(&namespace));
+            }
+            format.print_stderr(&format!("For memberships of groups and teams: {command}"));
         }
         Ok(())
     }
@@ -93,9 +98,14 @@ impl SecretHistory {
                 .filter_map(|event| event.secret.as_ref()?.previous_name.as_deref())
                 .filter(|name| *name != target.name)
                 .collect();
+            let option = self
+                .location
+                .namespace()
+                .map(namespace_option)
+                .unwrap_or_default();
             for name in previous_names {
                 let name = printed(&target.location, name);
-                let command = format!("conclave secret history {}", shell_word(&name));
+                let command = format!("conclave secret history {}{option}", shell_word(&name));
                 format.print_stderr(&one_line(&format!("For the changes before the move: {command}")));
             }
         }

@@ -8,6 +8,7 @@ pub mod exit;
 pub mod fields;
 pub mod if_exists;
 pub mod input;
+pub mod namespace_note;
 pub mod new_file;
 pub mod omissions;
 pub mod output;

@@ -2,7 +2,7 @@
 //!
 //! Only labels are colored, and only where clap colors the help: on a terminal, unless `NO_COLOR` is set.
 
-use super::CliError;
+use super::{CliError, namespace_note};
 use anstream::{AutoStream, ColorChoice};
 use clap::builder::styling::AnsiColor;
 use conclave_types::name::is_format_character;
@@ -77,6 +77,9 @@ impl Format {
             Self::Text => format!("Warning: {}", escape_invisible(message)),
             Self::Json => serde_json::json!({ "warning": message }).to_string(),
         });
+        if self == Self::Text {
+            namespace_note::print_after(message);
+        }
     }
 
     /// Writes a line to standard error.
@@ -125,6 +128,7 @@ pub fn print_error(error: &CliError) {
     let message = escape_invisible(&error.to_string());
     let message = escape_for_terminal(&message, Format::Text, Reader::from_stream(&io::stderr()));
     write_stderr_line(&format!("{label} {message}"));
+    namespace_note::print_after(&message);
 }
 
 /// Sends this module's lines for standard error through `writer`, so that a node's last message follows its queued log lines

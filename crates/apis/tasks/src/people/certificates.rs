@@ -15,6 +15,7 @@ use conclave_proto::{
     tasks::people::{CREATED_MAX, Credential, CredentialKind, LastUse},
     views::MountDescription,
 };
+use conclave_types::shell::{namespace_option, shell_word};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -129,8 +130,10 @@ async fn inventory(
                 inquiry.note(
                     &subject,
                     &format!(
-                        "the search stopped early; use `conclave {} inventory --requester {requester}`",
-                        mount.kind
+                        "the search stopped early; use `conclave {} inventory --mount {} --requester {requester}{}`",
+                        mount.kind,
+                        shell_word(&mount.path),
+                        namespace_option(&mount.namespace)
                     ),
                 );
                 return Ok(entries);

@@ -67,6 +67,11 @@ pub(super) fn is_certificate(text: &str) -> bool {
 impl Linking {
     async fn begin(api: Api, request: LinkRequest) -> Result<Self, TaskError> {
         let (inquiry, login) = (Inquiry::begin(api).await?, request.login.trim());
+        // Offboarding prints an auth method's path from the root namespace.
+        let login = login
+            .strip_prefix(&format!("{}/", inquiry.api.namespace()))
+            .filter(|path| path.starts_with("auth/"))
+            .unwrap_or(login);
         Ok(Self {
             account: directory::resolve_target(&inquiry, &request.person, request.dry_run).await?,
             inquiry,

@@ -305,7 +305,8 @@ async fn plan_removal(
                 "has a linked certificate"
             };
             warnings.push(format!(
-                "The entity {id} remains, because it {reason}; `conclave user show {id}` has the details."
+                "The entity {id} remains, because it {reason}; `conclave user show {id}{}` has the details.",
+                api.namespace_option()
             ));
         }
         warnings.push(format!(

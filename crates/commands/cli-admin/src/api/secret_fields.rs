@@ -58,6 +58,10 @@ const CA_SETTINGS: &str = "add_basic_constraints aia_path algorithm_signer alt_n
     user_ids valid_principals";
 const CA_SETTING_PREFIXES: [&str; 4] = ["allow_", "allowed_", "excluded_", "permitted_"];
 
+/// The settings of a transit key, at `keys/NAME` and below it.
+const KEY_SETTINGS: &str = "allow_plaintext_backup auto_rotate_period convergent_encryption deletion_allowed derived dry_run \
+    exportable key_size log_every_use min_available_version min_decryption_version min_encryption_version type";
+
 /// The settings of AWS and database mounts, by the last two segments of their routes. `*` is any name. `connection_url` is not
 /// among them, because it can contain a password.
 const ROUTE_SETTINGS: [(&str, &str); 9] = [
@@ -114,7 +118,12 @@ pub(super) fn is_secret_in_body(path: &str, key: &str) -> bool {
         Some("identity") if key == "code" => true,
         Some("auth") if key == "config" && path.ends_with("/check") => true,
         Some("sys" | "auth" | "identity") => is_secret_in_query(key),
-        _ => !ENGINE_SETTINGS.contains(&key) && !is_ca_setting(path, key) && !is_route_setting(path, key),
+        _ => {
+            !ENGINE_SETTINGS.contains(&key)
+                && !is_ca_setting(path, key)
+                && !is_key_setting(path, key)
+                && !is_route_setting(path, key)
+        }
     }
 }
 
@@ -124,6 +133,10 @@ fn is_ca_setting(path: &str, key: &str) -> bool {
         .skip(1)
         .any(|segment| is_among(CA_ROUTES, segment))
         && (is_among(CA_SETTINGS, key) || CA_SETTING_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
+}
+
+fn is_key_setting(path: &str, key: &str) -> bool {
+    path.contains("/keys/") && is_among(KEY_SETTINGS, key)
 }
 
 /// Whether this is a setting of an AWS or database mount. As with a CA, both the route and the key must be known.
@@ -203,7 +216,9 @@ mod tests {
                 "grant_type",
                 "code code_verifier",
             ),
-            ("kv/db", "options", "username credential_type"),
+            ("tr/keys/k", "type exportable", "ciphertext value"),
+            ("tr/keys/k/config", "deletion_allowed", "key"),
+            ("kv/db", "options", "username credential_type type"),
             ("config/db", "options", "username"),
             ("kv/config/db", "options", "access_key"),
         ] {

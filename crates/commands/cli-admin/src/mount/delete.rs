@@ -3,7 +3,7 @@
 use super::MountName;
 use crate::{
     mount_table::MountPath,
-    text::{count, if_it_existed, in_namespace},
+    text::{count, if_it_existed, in_namespace, namespace_option},
 };
 use clap::Args;
 use conclave_cli_connection::{
@@ -68,8 +68,9 @@ impl Delete {
                 if !may_hide && default_mount_has_secrets(session).await {
                     return Err(CliError::Invalid(format!(
                         "{subject} is the default mount, whose secrets the CLI and setec's API would still serve; nothing \
-                         was deleted. Destroy them first. `conclave api delete {}` only hides it from Vault's API",
-                        shell_word(&path.route())
+                         was deleted. Destroy them first. `conclave api delete {}{}` only hides it from Vault's API",
+                        shell_word(&path.route()),
+                        namespace_option(session)
                     )));
                 }
                 let effect = format!(

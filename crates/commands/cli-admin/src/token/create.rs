@@ -2,7 +2,7 @@
 
 use crate::{
     policy,
-    text::{details, duration, list_or_none},
+    text::{details, duration, list_or_none, namespace_option},
 };
 use clap::{Args, builder::NonEmptyStringValueParser, value_parser};
 use conclave_cli_connection::vault::{NamespaceArgs, VaultRequest, VaultSession, path_segment};
@@ -137,9 +137,10 @@ impl Create {
                 format.print(&wrapping, || wrapping.token.to_owned())?;
                 format!(
                     "This wraps the token {}. Unwrap it within {} with `conclave api write --no-token sys/wrapping/unwrap \
-                     token=- --field token`.",
+                     token=- --field token{}`.",
                     wrapping.wrapped_accessor,
-                    duration(wrapping.ttl)
+                    duration(wrapping.ttl),
+                    namespace_option(session)
                 )
             }
             _ => return Err(CliError::Other("the node's response has no token".to_owned())),

@@ -18,6 +18,7 @@ use super::{
 };
 use bytes::Bytes;
 use clap::{Args, builder::NonEmptyStringValueParser};
+use conclave_cli_io::namespace_note;
 use conclave_client::{Client, KeyedAnswer, KeyedClient, Repetition, store::Location};
 use conclave_types::{plaintext, shell::shell_word};
 use conclave_vault_client::{NAMESPACE_HEADER, Reason, is_segment, objects::Keys};
@@ -47,6 +48,9 @@ pub struct NamespaceArgs {
     /// The namespace, as a path from the root namespace, or "root". Default: that of the context, or the root namespace
     #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
     namespace: Option<String>,
+    /// The command is about the whole cluster, so the commands that it suggests may be for any namespace.
+    #[arg(skip)]
+    is_cluster_wide: bool,
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -56,6 +60,7 @@ impl NamespaceArgs {
     pub fn root(connection: Connection) -> Self {
         Self {
             namespace: Some("root".to_owned()),
+            is_cluster_wide: true,
             connection,
         }
     }
@@ -64,6 +69,7 @@ impl NamespaceArgs {
     pub fn with_namespace(&self, path: &str) -> Self {
         Self {
             namespace: Some(path.to_owned()),
+            is_cluster_wide: false,
             connection: self.connection.clone(),
         }
     }
@@ -114,6 +120,9 @@ impl VaultSession {
         work: impl AsyncFnOnce(&Self) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
         let session = Self::new(scope, format)?;
+        if !scope.is_cluster_wide {
+            namespace_note::set_namespaces(session.namespace(), session.default_namespace.as_deref());
+        }
         let result = work(&session).await;
         session.close().await;
         result

@@ -174,7 +174,13 @@ impl Doctor {
         if let Some(position) = probes.iter().position(|probe| probe.is_ready())
             && let Ok(client) = connection.client()
         {
-            mounts::check(&client.at(position), facts.is_some(), report).await;
+            mounts::check(
+                &client.at(position),
+                connection.namespace.as_deref(),
+                facts.is_some(),
+                report,
+            )
+            .await;
         }
         nodes::check_time(&probes, facts.as_ref(), report).await;
         nodes::conclude_quorum(&probes, report);

@@ -2,13 +2,18 @@
 
 use super::report::{Check, Finding, Report};
 use crate::location::list_mounts;
-use conclave_client::{Client, views::MountDescription};
+use conclave_client::{Client, store::Location, views::MountDescription};
 use conclave_proto::{mount_query::MountQuery, views::DEFAULT_ACCESSOR};
 
 const MANUAL: &str = "See the page \"The default mount\" in the manual.";
 
 /// It needs no permission, because every command's notice about the two mounts refers to it.
-pub(super) async fn check(client: &Client, is_operator: bool, report: &mut Report) {
+pub(super) async fn check(
+    client: &Client,
+    context_namespace: Option<&str>,
+    is_operator: bool,
+    report: &mut Report,
+) {
     let query = MountQuery::default()
         .with_path("secret/")
         .with_accessor(DEFAULT_ACCESSOR);
@@ -22,8 +27,12 @@ pub(super) async fn check(client: &Client, is_operator: bool, report: &mut Repor
          secret/ ({}); they share no secret",
         other.accessor
     );
+    let option = match Location::new(context_namespace, None).namespace {
+        Some(_) => " --namespace root",
+        None => "",
+    };
     let steps = match is_operator {
-        true => merge_steps(client, &mounts, other).await,
+        true => merge_steps(client, &mounts, other, option).await,
         false => "ask an administrator to run `conclave doctor`.".to_owned(),
     };
     let advice = format!(
@@ -33,8 +42,16 @@ pub(super) async fn check(client: &Client, is_operator: bool, report: &mut Repor
 }
 
 /// Copying comes first, so that Vault's clients miss their secrets only between the moves.
-async fn merge_steps(client: &Client, mounts: &[MountDescription], other: &MountDescription) -> String {
-    let mut commands = vec![format!("`conclave mount move secret secret-{}`", other.accessor)];
+async fn merge_steps(
+    client: &Client,
+    mounts: &[MountDescription],
+    other: &MountDescription,
+    option: &str,
+) -> String {
+    let mut commands = vec![format!(
+        "`conclave mount move secret secret-{}{option}`",
+        other.accessor
+    )];
     let is_elsewhere = if mounts.iter().any(|mount| mount.is_default) {
         true
     } else {
@@ -49,7 +66,7 @@ async fn merge_steps(client: &Client, mounts: &[MountDescription], other: &Mount
         })
     };
     if is_elsewhere {
-        commands.push(format!("`conclave mount move {DEFAULT_ACCESSOR} secret`"));
+        commands.push(format!("`conclave mount move {DEFAULT_ACCESSOR} secret{option}`"));
     }
     let caveat = match other.kv_version {
         Some(1) => {
@@ -58,8 +75,8 @@ async fn merge_steps(client: &Client, mounts: &[MountDescription], other: &Mount
         _ => "",
     };
     format!(
-        "use an administrator's certificate. Copy each secret with `conclave get NAME --mount secret | conclave put NAME \
-         --activate --not-empty`, and then run {}.{caveat}",
+        "use an administrator's certificate. Copy each secret with `conclave get NAME --mount secret{option} | conclave put NAME \
+         --activate --not-empty{option}`, and then run {}.{caveat}",
         commands.join(", then ")
     )
 }

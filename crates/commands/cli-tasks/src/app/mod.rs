@@ -371,7 +371,7 @@ impl AppOptions {
         if let (Some(file), Some(path)) = (file, path) {
             match result.secret_id.take() {
                 Some(new) => {
-                    file.write(&new, &request.name)?;
+                    file.write(session, &new, &request.name)?;
                     secret_id = Some(format!(
                         "written to {}. It is a password, so let only the application read it",
                         path.display()

@@ -1,6 +1,6 @@
 //! `conclave app secret-id`, and the file into which a new secret ID goes.
 
-use crate::report::run_task;
+use crate::report::{command_line, run_task};
 use conclave_cli_connection::{
     location::shell_word,
     vault::{VaultRequest, VaultSession},
@@ -36,15 +36,21 @@ impl SecretIdFile {
         Ok(Self(file))
     }
 
-    pub(super) fn write(self, new: &NewSecretId, app_name: &str) -> Result<(), CliError> {
+    pub(super) fn write(
+        self,
+        session: &VaultSession,
+        new: &NewSecretId,
+        app_name: &str,
+    ) -> Result<(), CliError> {
         let Self(mut file) = self;
         let written = file
             .write_all(new.secret_id.as_str().as_bytes())
             .and_then(|()| file.write_all(b"\n"));
         written.and_then(|()| file.finish()).map_err(|error| {
             CliError::Other(format!(
-                "{error}. The new secret ID (accessor {}) is lost; `conclave app secret-id {app_name}` generates another",
-                new.accessor
+                "{error}. The new secret ID (accessor {}) is lost; `{}` generates another",
+                new.accessor,
+                command_line(session, &["app", "secret-id", app_name])
             ))
         })
     }
@@ -91,7 +97,7 @@ pub(super) async fn generate(
     });
     let mut text = String::new();
     match file {
-        Some(file) => file.write(&result.secret_id, &request.name)?,
+        Some(file) => file.write(session, &result.secret_id, &request.name)?,
         None => {
             text.push_str(result.secret_id.secret_id.as_str());
             summary["secret_id"] = json!(text);

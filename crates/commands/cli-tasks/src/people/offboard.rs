@@ -153,13 +153,13 @@ async fn print_result(
     format.print(result, || {
         let mut sections = credential_sections(session, result);
         sections.extend(bullets("Failed:", &result.failures));
-        let remaining: Vec<String> = result.remaining.iter().map(describe_remaining).collect();
+        let remaining: Vec<String> = result.remaining.iter().map(|access| describe_remaining(session, access)).collect();
         sections.extend(bullets("Access that may remain:", &remaining));
         sections.extend(bullets("Reconciliation of their databases and AWS accounts:", &result.reconciliations));
         if !result.open_questions.is_empty() {
             sections.push(format!(
                 "Open questions:\n{}\nLink what is theirs with `{}`. Then repeat this command, with --rule-out ID for each of the others.",
-                question_table(&result.open_questions),
+                question_table(session, &result.open_questions),
                 command_line(session, &["user", "link", &result.person.id, "LOGIN"])
             ));
         }
@@ -201,8 +201,11 @@ fn credential_sections(session: &VaultSession, result: &OffboardResult) -> Vec<S
     sections
 }
 
-fn describe_remaining(access: &RemainingAccess) -> String {
+fn describe_remaining(session: &VaultSession, access: &RemainingAccess) -> String {
     match access.namespace.as_deref() {
+        Some("") if session.namespace().is_some() => {
+            format!("{} in the root namespace: {}", access.name, access.advice)
+        }
         None | Some("") => format!("{}: {}", access.name, access.advice),
         Some(namespace) => format!("{} in namespace {namespace}: {}", access.name, access.advice),
     }

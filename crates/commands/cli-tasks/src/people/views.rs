@@ -14,7 +14,7 @@ use conclave_proto::{
     reports::time_cell,
     tasks::people::{
         Credential, HeldPolicy, LastUse, LiveView, Membership, MembershipState, Person, PersonDetails,
-        PersonRequest, Question, SearchPage, SearchRequest,
+        PersonRequest, Question, QuestionKind, SearchPage, SearchRequest,
     },
 };
 use serde::de::DeserializeOwned;
@@ -61,7 +61,7 @@ pub(super) async fn show_person(
         if !details.suggested_links.is_empty() {
             text += &format!(
                 "\n\nPossibly the same person:\n{}\nTo link one, which shares access: {}",
-                question_table(&details.suggested_links),
+                question_table(session, &details.suggested_links),
                 command_line(session, &["user", "link", &details.person.id, "ID"])
             );
         }
@@ -118,9 +118,13 @@ fn membership(group: &Membership) -> String {
     }
 }
 
-pub(super) fn question_table(questions: &[Question]) -> String {
+pub(super) fn question_table(session: &VaultSession, questions: &[Question]) -> String {
     let row = |question: &Question| {
+        let has_namespace = matches!(question.kind, QuestionKind::Person | QuestionKind::AuthMethod);
         let description = match question.namespace.as_str() {
+            "" if has_namespace && session.namespace().is_some() => {
+                format!("in the root namespace: {}", question.description)
+            }
             "" => question.description.clone(),
             namespace => format!("in namespace {namespace}: {}", question.description),
         };

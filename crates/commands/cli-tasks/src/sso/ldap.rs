@@ -1,10 +1,10 @@
 //! `conclave sso ldap`.
 
-use super::{AdminUsers, can_keep_edits, delete::Deletion, print_test_login};
+use super::{AdminUsers, can_keep_edits, delete::Deletion, print_test_login, require_auth_method};
 use crate::{
     input_files::read_ca,
     removal::warn_of_widening,
-    report::{print_result, properties, query, run_task, state_name, status_text},
+    report::{command_line, print_result, properties, query, run_task, state_name, status_text},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_cli_connection::{
@@ -161,7 +161,8 @@ impl LdapCommand {
                 let result: DirectoryResult = run_task(session, "sso/ldap/setup", &request).await?;
                 let mut paragraphs = vec![describe(&result.directory.settings)];
                 if !setup.dry_run {
-                    paragraphs.push("`conclave sso ldap test` tries a login.".to_owned());
+                    let command = command_line(session, &["sso", "ldap", "test"]);
+                    paragraphs.push(format!("`{command}` tries a login."));
                 }
                 print_result(&result, &result.report, format, paragraphs)
             }
@@ -169,16 +170,17 @@ impl LdapCommand {
                 let directory: Option<Directory> = super::find(session, SHOW_ROUTE).await?;
                 let stored_path = directory.map(|directory| directory.settings.path);
                 let path = path.as_deref().or(stored_path.as_deref()).unwrap_or("ldap");
+                if stored_path.is_none() {
+                    require_auth_method(session, path, TASK.1, &["sso", "ldap", "setup"]).await?;
+                }
                 let token = login.log_in(&scope.connection, session.namespace(), path).await?;
                 print_test_login(session, SecretText(token), "(unknown)", format).await
             }
             Self::Show { .. } => {
                 let directory: Directory = query(session, SHOW_ROUTE, &EmptyRequest {}).await?;
-                let status = status_text(
-                    &directory.status,
-                    "conclave sso ldap setup",
-                    "conclave sso ldap delete",
-                );
+                let [setup, delete] =
+                    ["setup", "delete"].map(|verb| command_line(session, &["sso", "ldap", verb]));
+                let status = status_text(&directory.status, &setup, &delete);
                 format.print(&directory, || {
                     [describe(&directory.settings), status].join("\n\n")
                 })

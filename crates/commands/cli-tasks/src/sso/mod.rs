@@ -7,12 +7,12 @@ use crate::{
     access::is_old_node,
     input_files::{read_ca, read_secret},
     removal::warn_of_widening,
-    report::{print_result, properties, query, run_task, status_text},
+    report::{command_line, print_result, properties, query, run_task, status_text},
 };
 use clap::{Args, Subcommand};
 use conclave_cli_connection::{
     login::TestLogin,
-    vault::{NamespaceArgs, VaultSession},
+    vault::{Lookup, NamespaceArgs, VaultRequest, VaultSession},
 };
 use conclave_cli_io::{CliError, if_exists::IfExists, input::confirm_on_terminal, output::Format};
 use conclave_client::ClientError;
@@ -20,7 +20,7 @@ use conclave_proto::tasks::{
     EmptyRequest, SecretText, SetupState, SetupStatus, StepOutcome,
     sso::{self, SsoRequest, SsoResult, SsoSettings, SsoTestRequest, SsoTestResult},
 };
-use conclave_vault_client::Phrase;
+use conclave_vault_client::{Phrase, objects::MountTable};
 use delete::Deletion;
 use futures::{FutureExt, future::LocalBoxFuture};
 use ldap::LdapCommand;
@@ -183,11 +183,15 @@ impl SsoCommand {
                     .await?
                     .map(|sso| sso.settings.path);
                 let path = path.as_deref().or(stored_path.as_deref()).unwrap_or("oidc");
+                if stored_path.is_none() {
+                    require_auth_method(session, path, TASK.1, &["sso", "setup"]).await?;
+                }
                 test(session, login, scope, path, format).await
             }
             Self::Show { .. } => {
                 let sso: sso::Sso = query(session, "sso/show", &EmptyRequest {}).await?;
-                let status = status_text(&sso.status, "conclave sso setup", "conclave sso delete");
+                let [setup, delete] = ["setup", "delete"].map(|verb| command_line(session, &["sso", verb]));
+                let status = status_text(&sso.status, &setup, &delete);
                 format.print(&sso, || {
                     [describe(&sso.settings), redirect_uris(&sso), status].join("\n\n")
                 })
@@ -227,7 +231,8 @@ impl Setup {
         let result: SsoResult = run_task(session, "sso/setup", &request).await?;
         let mut paragraphs = vec![describe(&result.sso.settings), redirect_uris(&result.sso)];
         if !self.dry_run {
-            paragraphs.push("Then `conclave sso test` tries a login.".to_owned());
+            let command = command_line(session, &["sso", "test"]);
+            paragraphs.push(format!("Then `{command}` tries a login."));
         }
         print_result(&result, &result.report, format, paragraphs)?;
         let has_changed = result
@@ -328,6 +333,27 @@ async fn find<T: DeserializeOwned>(session: &VaultSession, route: &str) -> Resul
             Ok(None)
         }
         Err(error) => Err(error),
+    }
+}
+
+/// Fails if no auth method is at `path`, where a login would only be denied for lack of a token. `setup` creates one.
+async fn require_auth_method(
+    session: &VaultSession,
+    path: &str,
+    name: &str,
+    setup: &[&str],
+) -> Result<(), CliError> {
+    let path = format!("{}/", path.trim_matches('/'));
+    match session
+        .look_up::<MountTable>(VaultRequest::read("sys/auth"))
+        .await?
+    {
+        Lookup::Found(methods) if !methods.contains_key(&path) => Err(ClientError::NotFound(format!(
+            "{name} is not set up at auth/{path}; run `{}`, or name another method with --auth-mount",
+            command_line(session, setup)
+        ))
+        .into()),
+        _ => Ok(()),
     }
 }
 

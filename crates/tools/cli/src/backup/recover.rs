@@ -58,7 +58,8 @@ struct Recover {
     /// Recover all secrets whose names start with this, except those that still have the same value
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
-    /// Only list the backup's secrets: those of all mounts, unless --mount, --from or --prefix selects one
+    /// Only list the backup's secrets: those of all mounts, unless --mount, --from or --prefix names one. A path selects
+    /// every mount that had it
     #[arg(long, conflicts_with_all = ["force", "activate", "dry_run"])]
     list: bool,
     #[command(flatten)]

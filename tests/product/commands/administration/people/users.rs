@@ -102,6 +102,55 @@ async fn a_removed_user_leaves_nothing_to_a_namesake() {
 }
 
 #[tokio::test]
+async fn suggestions_name_the_namespace() {
+    let (cluster, root) = start().await;
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    add_user(&root, "eve", &[]).await;
+    let cli = Cli::administrator(&cluster);
+    for command in [
+        "user add eve --generate",
+        "auth create userpass --auth-mount second",
+        "user add other --auth-mount second --generate",
+    ] {
+        cli.succeed(&format!("{command} --namespace eu"));
+    }
+    cli.expect(
+        "user offboard eve --dry-run --namespace eu",
+        0,
+        &[
+            "eve in the root namespace: If",
+            "in the root namespace: they may have",
+            "eu/auth/second/",
+        ],
+    );
+    cli.succeed("user link eve eu/auth/second/other --yes --namespace eu");
+    cli.expect(
+        "user delete eve --auth-mount userpass --dry-run --namespace eu",
+        0,
+        &[" --namespace eu` has the details"],
+    );
+    cli.expect(
+        "sso test --namespace eu",
+        3,
+        &["is not set up", "`conclave sso setup --namespace eu`"],
+    );
+
+    cli.expect(
+        "team show a --namespace eu",
+        3,
+        &["team list", "\nNote: add --namespace eu to"],
+    );
+    for command in [
+        "team show a",
+        "team show a --namespace root",
+        "--json team show a --namespace eu",
+    ] {
+        let printed = cli.expect(command, 3, &["team list"]);
+        assert!(!printed.contains("Note:"), "{command}: {printed}");
+    }
+}
+
+#[tokio::test]
 async fn people_of_a_namespace_are_managed_there() {
     let (cluster, root) = start().await;
     root.post("sys/namespaces/eu", json!({})).await.expect(200);
