@@ -192,8 +192,13 @@ interface StateBannerProps {
 
 /** Explains a setup that is not complete or has an unknown mount, and offers to finish it. */
 export function StateBanner(props: StateBannerProps) {
-  const hasMount = (wanted: string) =>
-    props.status.objects?.some(({ kind, state }) => kind === "mount" && state === wanted);
+  const has = (wantedKind: string, wantedState: string) =>
+    props.status.objects?.some(({ kind, state }) => kind === wantedKind && state === wantedState);
+  // Only a team has groups of an auth method that it does not create.
+  const lacksProvider = props.acceptCommand && has("auth method", "missing") && has("group alias", "missing");
+  const repetition = lacksProvider
+    ? "The provider of a group was deleted or moved. Set it up again and save the same settings, or remove that group."
+    : "A task was interrupted, or one of its objects was deleted. Save the same settings again to finish it.";
   const acceptance = props.acceptCommand && (
     <>
       To confirm its access to the mounts that are at its paths now, run <Code text={props.acceptCommand} />.
@@ -208,12 +213,12 @@ export function StateBanner(props: StateBannerProps) {
     case "incomplete":
       return (
         <Banner tone="warning" title="The setup is incomplete" action={button({ href: props.editHref })}>
-          {hasMount("missing") ? (
+          {has("mount", "missing") ? (
             <>
               A mount was moved, deleted or replaced. Change the access to its new path, or take it away. {acceptance}
             </>
           ) : (
-            "A task was interrupted, or one of its objects was deleted. Save the same settings again to finish it."
+            repetition
           )}
         </Banner>
       );
@@ -231,7 +236,7 @@ export function StateBanner(props: StateBannerProps) {
         </Banner>
       );
     default:
-      if (!hasMount("unknown")) return null;
+      if (!has("mount", "unknown")) return null;
       return (
         <Banner title="A mount could not be checked">
           You may not see it, or it was not recorded which mount the access was granted in. {acceptance}
