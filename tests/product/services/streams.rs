@@ -549,8 +549,8 @@ async fn check_disconnects_leak_nothing(clients: usize) {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let settings = cluster.settings(Some(&cluster.administrator()));
     let targets = Target::all(&settings, Target::HTTP_1).expect("the client's files are there");
-    // Warm up, because memory retained from the first clients is not a leak.
-    connect_and_disconnect(&targets[0], 500).await;
+    // The first round fills caches. A leak grows as much in the second.
+    connect_and_disconnect(&targets[0], clients).await;
     wait_until_nothing_is_open(&cluster).await;
     let before = memory_kib(cluster.pid(0));
     connect_and_disconnect(&targets[0], clients).await;

@@ -103,7 +103,8 @@ async fn measure_searches_and_reports() {
         json!({"secret": "app/*"}),
         json!({"identity": "user:ada"}),
         json!({"identity": auth["accessor"]}),
-        json!({"identity": "user:ada", "secret": "app/77"}),
+        // The user reads each secret once, except the first few.
+        json!({"identity": "user:ada", "secret": format!("app/{}", entries / ENTRIES_PER_SECRET - 1)}),
     ] {
         for newest_first in [false, true] {
             let mut request = request(selection.clone());
