@@ -7,6 +7,7 @@
 //! | `mounts` | the paths of all current and deleted mounts |
 //! | `mount_source` | keeps those up to date |
 //! | `location` | the filters on namespace, mount and secret |
+//! | `entry_mount` | the mount that an entry without a store identifies |
 //! | `caller` | the filters on identity and principal |
 //! | `selector` | a resolved selection, and the test whether an entry matches it |
 //! | `scan` | the scan over one snapshot, and its coverage |
@@ -27,6 +28,7 @@
 mod archive;
 mod bundle;
 mod caller;
+mod entry_mount;
 mod gaps;
 mod histogram;
 mod live;

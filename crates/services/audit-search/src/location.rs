@@ -1,6 +1,7 @@
 //! The filters on namespace, mount and secret.
 
 use crate::{
+    entry_mount::mount_accessor,
     invalid,
     mounts::{KnownMount, MountDirectory, join, namespace_path},
 };
@@ -9,7 +10,7 @@ use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_proto::{audit_gap::AuditGap, audit_search::AuditSelection, printed_name};
 use conclave_service::{keys::key_of_secret, operations::OperationError};
 use conclave_types::name::{FullName, SecretName, StorePath, matches_glob};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Where an entry's subject must be.
 #[derive(Clone, Default)]
@@ -20,6 +21,8 @@ pub(crate) struct LocationFilter {
     namespaces: BTreeSet<String>,
     /// The full paths of the selected mounts. They match Vault requests that are about no store, such as logins.
     paths: Vec<String>,
+    /// The full paths of the other mounts that shared one of those, by accessor.
+    other_mount_paths: BTreeMap<String, Vec<String>>,
     /// The literal meaning of the filter on names.
     pub(crate) secret: Option<SecretFilter>,
     /// Its other meanings: for each mount that it starts with, the rest of it.
@@ -120,6 +123,7 @@ impl LocationFilter {
                         .paths
                         .extend(mount.paths().map(|path| join(&mount.namespace, path)));
                 }
+                filter.other_mount_paths = other_mount_paths(&mounts, &filter.paths, directory);
                 let other_mounts = directory.mounts_with_unknown_paths().filter(|mount| {
                     may_have_had_path(mount, text, &namespaces)
                         && (mount.is_reportable() || filter.secret.is_none())
@@ -332,7 +336,13 @@ impl LocationFilter {
         details.asked.as_ref().is_some_and(|request| {
             let namespace = request.namespace.as_deref().unwrap_or_default().trim_matches('/');
             let path = join(namespace, &request.path) + "/";
-            self.namespaces.contains(namespace) || self.paths.iter().any(|mount| path.starts_with(mount))
+            let is_below = |mounts: &Vec<String>| mounts.iter().any(|mount| path.starts_with(mount));
+            let is_of_other_mount = || {
+                mount_accessor(details)
+                    .and_then(|accessor| self.other_mount_paths.get(accessor))
+                    .is_some_and(is_below)
+            };
+            self.namespaces.contains(namespace) || is_below(&self.paths) && !is_of_other_mount()
         })
     }
 }
@@ -412,6 +422,25 @@ fn find_mounts(
         None => was_used(&store).then(|| KnownMount::of_store(store)),
     });
     mount.into_iter().collect()
+}
+
+/// The full paths of the mounts that are not selected but shared one of the selected mounts' `paths`, by accessor.
+fn other_mount_paths(
+    selected_mounts: &[KnownMount],
+    paths: &[String],
+    directory: &MountDirectory,
+) -> BTreeMap<String, Vec<String>> {
+    let accessors: BTreeSet<&String> = selected_mounts.iter().map(|mount| &mount.accessor).collect();
+    let mounts = paths
+        .iter()
+        .flat_map(|path| directory.with_overlapping_path(path));
+    mounts
+        .filter(|mount| !accessors.contains(&mount.accessor))
+        .map(|mount| {
+            let full_paths: Vec<_> = mount.paths().map(|path| join(&mount.namespace, path)).collect();
+            (mount.accessor.clone(), full_paths)
+        })
+        .collect()
 }
 
 /// Whether `text` may name a former path of the mount that is not recorded. A mount moves only within its namespace, and
@@ -539,6 +568,57 @@ mod tests {
             let parsed = serde_json::from_value(selection.clone()).unwrap();
             let filter = LocationFilter::resolve(&parsed, &directory, &|_| false, &mut Vec::new());
             assert_eq!(filter.unwrap().moved_mounts.len(), gaps, "{selection}");
+        }
+    }
+
+    #[test]
+    fn a_shared_path_matches_unless_the_entry_identifies_another_mount() {
+        let mut directory = MountDirectory::default();
+        for (store, path, former_path) in [
+            ("new_1", "p/", None),
+            ("old_1", "q/", Some("p/")),
+            ("nested_1", "r/", Some("p/x/")),
+            ("apart_1", "s/", None),
+        ] {
+            directory.insert(KnownMount {
+                path: path.to_owned(),
+                former_path: former_path.map(str::to_owned),
+                ..KnownMount::of_store(StorePath::from_store_field(store).unwrap())
+            });
+        }
+        let selections = ["new_1", "old_1", "p"].map(|mount| {
+            let selection = serde_json::from_value(json!({"mount": mount})).unwrap();
+            let filter = LocationFilter::resolve(&selection, &directory, &|_| false, &mut Vec::new());
+            (mount, filter.unwrap())
+        });
+        let caller = json!({"auth_accessor": "old_1"});
+        let login = json!({"auth_accessor": "old_1", "issued": "token:a/b"});
+        let (none, all) = (Value::Null, "new_1 old_1 p");
+        for (path, action, detail, identity, expected) in [
+            ("p/keys/r", "put", "engine key old_1/r", &none, "old_1 p"),
+            ("p/keys/r", "put", "engine key new_1/old_1/r", &none, "new_1 p"),
+            ("p/x/keys/r", "put", "engine key nested_1/r", &none, ""),
+            ("p/login", "login", "token b", &login, "old_1 p"),
+            // The named mount never had the requested path.
+            ("p/keys/r", "put", "engine key nested_1/r", &none, all),
+            ("p/keys/r", "put", "engine key apart_1/r", &none, all),
+            ("p/keys/r", "put", "engine key unknown_1/r", &none, all),
+            // The accessor is the caller's own, or text that the caller chose.
+            ("p/users", "info", "all userpass users", &caller, all),
+            ("p/creds/r", "grant", "token b", &login, all),
+            ("p/login", "login", "p/login as old_1/r", &caller, all),
+            ("p/config", "info", "github organization old_1/r", &none, all),
+            ("p/creds/old_1", "info", "database role old_1", &none, all),
+        ] {
+            let details: PlainRecord = serde_json::from_value(json!({
+                "action": action, "api": "vault", "asked": {"operation": "update", "path": path},
+                "detail": detail, "format": 2, "identity": identity, "node": "n1",
+                "principal": "cn:ada", "remote": "192.0.2.7:4711", "request_id": "r-1",
+            }))
+            .unwrap();
+            let matching = selections.iter().filter(|(_, filter)| filter.matches(&details));
+            let mounts: Vec<_> = matching.map(|(mount, _)| *mount).collect();
+            assert_eq!(mounts.join(" "), expected, "{path}: {detail}");
         }
     }
 

@@ -250,6 +250,21 @@ impl MountDirectory {
         self.named(text.match_indices('/').map(|(end, _)| &text[..end]))
     }
 
+    /// The mounts that ever had this full path, which ends in a slash, or one above or below it.
+    pub(crate) fn with_overlapping_path(&self, path: &str) -> Vec<&KnownMount> {
+        let later_names = self.by_name.0.range(path.to_owned()..);
+        let names_below = later_names
+            .map(|(name, _)| name.as_str())
+            .take_while(|name| name.starts_with(path));
+        let mut mounts = self.named_by_start_of(path);
+        mounts.extend(self.named(names_below));
+        mounts.retain(|mount| {
+            let mut full_paths = mount.paths().map(|other| join(&mount.namespace, other));
+            full_paths.any(|other| other.starts_with(path) || path.starts_with(&other))
+        });
+        mounts
+    }
+
     /// The mounts of the namespaces with these paths, in the order of [`Self::iter`].
     pub(crate) fn in_namespaces(&self, paths: &BTreeSet<String>) -> Vec<&KnownMount> {
         let stores = self

@@ -97,6 +97,41 @@ async fn paths_select_current_moved_and_deleted_mounts() {
     of_namespace.assert_notice("the deleted mount eu/team/");
 }
 
+#[tokio::test]
+async fn an_accessor_does_not_select_another_mounts_records_at_a_shared_path() {
+    let (cluster, root) = start().await;
+    root.post("sys/mounts/p", json!({"type": "transit"}))
+        .await
+        .expect(204);
+    root.post("p/keys/r", json!({})).await.expect(200);
+    root.post("sys/remount", json!({"from": "p", "to": "q"}))
+        .await
+        .expect(200);
+    mount_and_read(&root, "", "p").await;
+
+    let mounts = root.get("sys/mounts").await;
+    let mounts = mounts.expect(200).json()["data"].clone();
+    let [kv, transit] = ["p/", "q/"].map(|path| mounts[path]["accessor"].as_str().expect("an accessor"));
+    let key_detail = format!("engine key {transit}/r");
+    for (mount, expected) in [
+        (kv, (false, true)),
+        (transit, (true, false)),
+        ("q", (true, false)),
+        ("p", (true, true)),
+    ] {
+        let result = all_pages(&cluster, request(json!({"mount": mount})))
+            .await
+            .expect("a search");
+        let mut entries = result.entries.iter();
+        let has_key = entries.any(|entry| entry.entry.detail.as_ref() == Some(&key_detail));
+        assert_eq!(
+            (has_key, result.paths().contains(&"p/prod/db")),
+            expected,
+            "{mount}"
+        );
+    }
+}
+
 /// The directory of mounts is cached with the root namespace's records, which these changes need not touch.
 #[tokio::test]
 async fn a_search_sees_each_change_of_a_mount_in_a_child_namespace() {
