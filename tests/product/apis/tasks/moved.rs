@@ -291,17 +291,21 @@ async fn printed_commands_name_the_root_namespace_if_the_context_selects_another
     create.arg("--addresses").arg(address).arg("--ca").arg(ca);
     let output = create.output().await.expect("it runs");
     assert!(output.status.success(), "{output:?}");
-    let mut command = fixture.command(&fixture.root, show);
-    let output = command
-        .env("CONCLAVE_CONTEXT", "k")
-        .output()
-        .await
-        .expect("it runs");
-    assert!(output.status.success(), "{output:?}");
-    assert_contains(
-        &String::from_utf8_lossy(&output.stdout),
-        "conclave team delete y --namespace root\n",
-    );
+    let run = "\nconclave run --namespace root --method approle ";
+    for (arguments, expected) in [
+        (show, "conclave team delete y --namespace root\n"),
+        ("app create y --read shared/ --approle --namespace root", run),
+        ("app show y --namespace root", run),
+    ] {
+        let mut command = fixture.command(&fixture.root, arguments);
+        let output = command
+            .env("CONCLAVE_CONTEXT", "k")
+            .output()
+            .await
+            .expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        assert_contains(&String::from_utf8_lossy(&output.stdout), expected);
+    }
 }
 
 #[tokio::test]
@@ -430,7 +434,7 @@ async fn an_update_gives_no_new_access_to_a_replaced_mount() {
         .expect(200);
     for options in ["--read y/", "--revoke y/", "--mount m --write /"] {
         let output = fixture.run(&format!("team update g {options}")).await;
-        assert_contains(&output, "adds no access for it");
+        assert_contains(&output, "no rules are added for that grant");
         bob.get("m/data/web/x").await.expect(403);
         bob.post("m/data/web/x", secret.clone()).await.expect(403);
         assert_eq!(fixture.json("team show g").await["state"], "incomplete");
@@ -486,6 +490,174 @@ async fn an_edited_team_reports_a_replaced_mount_and_allows_removals() {
     let policy = policy_text(&fixture, "team-a").await;
     assert_contains(&policy, rule);
     assert!(!policy.contains("path \"m/web/*\""), "{policy}");
+}
+
+const OWN_RULE: &str = "path \"mine\" { capabilities = [\"read\"] }\n";
+
+async fn append_rule(fixture: &Fixture, policy: &str, rule: &str) {
+    let text = format!("{}\n{rule}", policy_text(fixture, policy).await);
+    fixture.root.write_policy(policy, &text).await;
+}
+
+async fn remove_own_rule(fixture: &Fixture, policy: &str) {
+    let text = policy_text(fixture, policy).await.replace(OWN_RULE, "");
+    fixture.root.write_policy(policy, &text).await;
+}
+
+/// The lines of a policy that are rules.
+async fn rule_lines(fixture: &Fixture, policy: &str) -> Vec<String> {
+    let text = policy_text(fixture, policy).await;
+    let lines = text.lines().filter(|line| line.starts_with("path "));
+    lines.map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn an_edited_policy_loses_the_rules_of_a_revoked_grant_whatever_became_of_its_mount() {
+    let fixture = Fixture::start().await;
+    fixture
+        .root
+        .post("sys/namespaces/eu", json!({}))
+        .await
+        .expect(200);
+    // `@` is the mount. The rule for data/b/ in KV v1 has the path of one for b/ in KV v2.
+    let cases = [
+        ("kv-v2", None, "--write @//a/", "--read @//b/", "@//b/"),
+        ("kv-v2", Some("kv"), "--read @//data/b/", "--read @//b/", "@//b/"),
+        ("kv", Some("kv-v2"), "--read @//data/b/", "--write @//b/", "@//b/"),
+        (
+            "kv-v2",
+            None,
+            "--read z/",
+            "--read-secret @//s",
+            "read-secret @//s",
+        ),
+        (
+            "transit",
+            None,
+            "--use @/encrypt/k",
+            "--use @/sign/k",
+            "use @/sign/k",
+        ),
+        (
+            "ssh",
+            Some("pki"),
+            "--read z/",
+            "--use @/issue/r",
+            "use @/issue/r",
+        ),
+        (
+            "pki",
+            Some("ssh"),
+            "--read z/",
+            "--use @/issue/r",
+            "use @/issue/r",
+        ),
+        (
+            "database",
+            None,
+            "--read z/",
+            "--use eu/@/creds/r",
+            "use eu/@/creds/r",
+        ),
+    ];
+    for (index, (old_kind, new_kind, kept, granted, revoked)) in cases.into_iter().enumerate() {
+        let (root, name) = (&fixture.root, format!("m{index}"));
+        let namespace = if granted.contains("eu/") { "eu/" } else { "" };
+        let [kept, granted, revoked] = [kept, granted, revoked].map(|text| text.replace('@', &name));
+        let mount = format!("{namespace}sys/mounts/{name}");
+        root.post(&mount, json!({"type": old_kind})).await.expect(204);
+        // An application's update ends with a check, so it keeps only access that works.
+        let (noun, login) = match kept.as_str() {
+            "--read z/" => ("app", " --approle"),
+            _ => ("team", ""),
+        };
+        let policy = format!("{noun}-{name}");
+        fixture.run(&format!("{noun} create {name} {kept}{login}")).await;
+        let mut expected = rule_lines(&fixture, &policy).await;
+        expected.push(OWN_RULE.trim_end().to_owned());
+        fixture.run(&format!("{noun} update {name} {granted}")).await;
+        append_rule(&fixture, &policy, OWN_RULE).await;
+        root.delete(&mount).await.expect(204);
+        if let Some(kind) = new_kind {
+            create_mount(&fixture, &name, kind).await;
+        }
+        let mut command = fixture.command(root, &format!("{noun} update {name} --revoke"));
+        let output = command.arg(&revoked).output().await.expect("it runs");
+        assert!(output.status.success(), "{revoked}: {output:?}");
+        assert_eq!(rule_lines(&fixture, &policy).await, expected, "{revoked}");
+        remove_own_rule(&fixture, &policy).await;
+        let output = fixture.run(&format!("{noun} show {name}")).await;
+        assert!(!output.contains("It was edited"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn a_removal_fails_if_an_edit_keeps_the_access_at_the_path_of_a_moved_mount() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team create a --read m//b/ --read z/").await;
+    append_rule(&fixture, "team-a", r#"path "m/*" { capabilities = ["read"] }"#).await;
+    remount(&fixture, "m", "m2").await;
+    fixture
+        .fail("team update a --revoke m//b/", 5, "keeps access to m/data/b/*")
+        .await;
+}
+
+#[tokio::test]
+async fn a_level_is_lowered_in_an_edited_policy_and_the_edit_can_be_undone() {
+    let fixture = Fixture::start().await;
+    for (name, kind) in [("m", "kv-v2"), ("n", "kv")] {
+        let policy = format!("team-{name}");
+        create_kv(&fixture, name).await;
+        fixture
+            .run(&format!("team create {name} --read {name}//a/ --read {name}//b/"))
+            .await;
+        let expected = rule_lines(&fixture, &policy).await;
+        fixture
+            .run(&format!("team update {name} --write {name}//a/"))
+            .await;
+        append_rule(&fixture, &policy, OWN_RULE).await;
+        remount(&fixture, name, &format!("{name}2")).await;
+        create_mount(&fixture, name, kind).await;
+        fixture
+            .run(&format!("team update {name} --read {name}//a/"))
+            .await;
+        remove_own_rule(&fixture, &policy).await;
+        assert_eq!(rule_lines(&fixture, &policy).await, expected);
+        fixture.run(&format!("team update {name} --accept-mounts")).await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_member_gets_the_remaining_rules_of_a_replaced_mount_as_the_warning_says() {
+    let fixture = Fixture::start().await;
+    let issuer = Issuer::set_up(&fixture).await;
+    let bob = issuer.log_in(&fixture, "bob", &[]).await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team create a --write m//a/").await;
+    remount(&fixture, "m", "m2").await;
+    create_kv(&fixture, "m").await;
+    assert_contains(
+        &fixture.run("team update a --user bob@example.org").await,
+        "its remaining rules apply to the present mount, for every member",
+    );
+    bob.post("m/data/a/x", json!({"data": {"value": "x"}}))
+        .await
+        .expect(200);
+}
+
+#[tokio::test]
+async fn a_team_whose_provider_was_moved_names_the_option_that_follows_it() {
+    let fixture = Fixture::start().await;
+    let _issuer = Issuer::set_up(&fixture).await;
+    fixture.run("team create a --read shared/ --sso-group g").await;
+    remount(&fixture, "auth/oidc", "auth/corp").await;
+    assert_contains(
+        &fixture.run("team show a").await,
+        "`conclave team update a --auth-mount NEW_PATH`",
+    );
+    fixture.run("team update a --auth-mount corp").await;
+    assert_eq!(fixture.json("team show a").await["state"], "complete");
 }
 
 #[tokio::test]

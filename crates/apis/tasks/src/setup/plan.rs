@@ -221,9 +221,7 @@ impl Plan {
                 .boxed()
                 .await;
             if changes.keeps_edits() && !report.dry_run {
-                let remaining = removal
-                    .remaining_access(api, setup, &changes.rules, &mut report.warnings)
-                    .await?;
+                let remaining = removal.remaining_access(api, setup, &mut report.warnings).await?;
                 TaskError::unless_removed(&remaining, &report)?;
             }
             let state = if changes.keeps_edits() {

@@ -46,6 +46,8 @@ pub(crate) struct Removal {
     /// The setup's own policy, and those that stay granted.
     kept_policies: Vec<String>,
     old_rules: Rules,
+    /// What `old_rules` become. An edited policy need not have all of either.
+    new_rules: Rules,
     /// The paths whose rules change.
     pub(crate) changed_paths: BTreeSet<String>,
     /// The group or role before the task.
@@ -55,9 +57,9 @@ pub(crate) struct Removal {
 /// What the settings of teams and applications share.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Granted {
-    access: Vec<Access>,
-    grants: Vec<Grant>,
+pub(crate) struct Granted {
+    pub(super) access: Vec<Access>,
+    pub(super) grants: Vec<Grant>,
 }
 
 #[derive(Default, Deserialize)]
@@ -96,20 +98,24 @@ pub(super) async fn compare_grants(
     removal.policies = access::policies(&plan.setup, &old.grants);
     removal.policies.retain(|name| !kept_policies.contains(name));
     removal.kept_policies = kept_policies;
-    let old_rules = match plan
-        .policy
-        .as_ref()
-        .filter(|policy| !policy.is_edited && policy.rules != Rules::default())
-    {
-        Some(policy) => policy.rules.clone(),
-        None => {
+    let [old_rules, new_rules] = match &plan.policy {
+        Some(policy) if !policy.is_edited && policy.rules != Rules::default() => {
+            [policy.rules.clone(), rules.clone()]
+        }
+        policy => {
             let mounts = KvMounts::find(api, &mut Permissions::default(), &old.access, &old.grants).await?;
-            mounts.accepted_rules(plan, &old.access, &old.grants)
+            match policy {
+                Some(policy) if policy.is_edited => mounts.compare_edited(policy, &old, &new),
+                _ => [
+                    mounts.accepted_rules(plan, &old.access, &old.grants),
+                    rules.clone(),
+                ],
+            }
         }
     };
     let removal = &mut plan.removal;
-    removal.old_rules = old_rules;
-    let [old, new] = [&removal.old_rules, rules].map(|rules| BTreeSet::from_iter(rules.iter()));
+    (removal.old_rules, removal.new_rules) = (old_rules, new_rules);
+    let [old, new] = [&removal.old_rules, &removal.new_rules].map(|rules| BTreeSet::from_iter(rules.iter()));
     removal.changed_paths = old
         .symmetric_difference(&new)
         .map(|(path, _)| (*path).clone())
@@ -179,18 +185,25 @@ impl Removal {
         data
     }
 
-    /// An edited policy's rules, in which those for the changed paths are replaced. A denial stays.
+    /// An edited policy's rules, in which those for the changed paths are replaced. A denial stays. So does the order, because the
+    /// policy must match its digest once the edit is undone.
     pub(super) fn subtract_rules(&self, text: &str, rules: &Rules) -> String {
-        let is_changed = |block: &str| {
+        let changed_path = |block: &str| -> Option<String> {
             let mut parts = block.split('"');
-            parts.next().map(str::trim) == Some("path")
-                && parts.next().is_some_and(|path| self.changed_paths.contains(path))
+            parts.next().filter(|keyword| keyword.trim() == "path")?;
+            self.changed_paths.get(parts.next()?).cloned()
         };
+        let new_text = rules.to_text();
+        let mut new_lines: BTreeMap<String, &str> = new_text
+            .split_inclusive('\n')
+            .filter_map(|line| Some((changed_path(line)?, line)))
+            .collect();
         let (mut kept, mut block) = (String::new(), String::new());
         let (mut opened, mut closed) = (0, 0);
         for line in text.lines() {
             block.extend([line, "\n"]);
-            if is_changed(&block) {
+            let path = changed_path(&block);
+            if path.is_some() {
                 opened += line.matches('{').count();
                 closed += line.matches('}').count();
                 if opened == 0 || opened > closed {
@@ -199,17 +212,14 @@ impl Removal {
             }
             if opened == 0 || block.contains("\"deny\"") {
                 kept.push_str(&block);
+            } else {
+                kept.extend(path.and_then(|path| new_lines.remove(&path)));
             }
             block.clear();
             (opened, closed) = (0, 0);
         }
         kept.push_str(&block);
-        kept.extend(
-            rules
-                .to_text()
-                .split_inclusive('\n')
-                .filter(|line| is_changed(line)),
-        );
+        kept.extend(new_lines.into_values());
         kept
     }
 
@@ -261,12 +271,11 @@ impl Removal {
         Ok(losses)
     }
 
-    /// The revoked access that edits still give after the task, one clause each. `rules` are those of the new settings.
+    /// The revoked access that edits still give after the task, one clause each.
     pub(super) async fn remaining_access(
         &self,
         api: &Api,
         setup: &SetupName,
-        rules: &Rules,
         warnings: &mut Vec<String>,
     ) -> Result<Vec<String>, TaskError> {
         if self.changed_paths.is_empty() {
@@ -283,7 +292,7 @@ impl Removal {
         for path in paths {
             // No rule of a task has this character.
             let probe = path.replace(['*', '+'], "$");
-            let [old, new] = [&self.old_rules, rules]
+            let [old, new] = [&self.old_rules, &self.new_rules]
                 .map(|rules| rules.deciding_rule(&probe).cloned().unwrap_or_default());
             if !old.is_subset(&new) {
                 query.paths.push(probe.clone());

@@ -43,6 +43,18 @@ impl Rules {
         });
     }
 
+    /// Adds what each rule of `old` loses in `new`. With `stored`, only for the rules that it has too.
+    pub(super) fn add_lost(&mut self, [old, new]: [Self; 2], stored: Option<&Self>) {
+        for (path, mut capabilities) in old.0 {
+            let kept = new.0.get(&path);
+            let is_stored = stored.is_none_or(|stored| stored.0.get(&path) == Some(&capabilities));
+            if is_stored && kept != Some(&capabilities) {
+                capabilities.retain(|name| kept.is_none_or(|kept| !kept.contains(name)));
+                self.0.entry(path).or_default().extend(capabilities);
+            }
+        }
+    }
+
     /// The rules that allow only what both allow.
     pub(crate) fn intersection(&self, other: &Self) -> Self {
         let mut rules = BTreeMap::new();

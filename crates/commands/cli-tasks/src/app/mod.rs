@@ -386,7 +386,7 @@ impl AppOptions {
         }
         let mut paragraphs = vec![
             describe(&result.details, names, secret_id),
-            snippets(&result.details),
+            snippets(session, &result.details),
         ];
         paragraphs.extend(result.check.as_ref().map(|check| describe_check(check, names)));
         print_result(&result, &result.report, format, paragraphs)?;
@@ -469,7 +469,7 @@ async fn show(session: &VaultSession, name: &str, format: Format) -> Result<(), 
     let status = setup.status_text(session, &names).await;
     let paragraphs = [
         describe(&details, &names, None),
-        [status, snippets(&details)].join("\n\n"),
+        [status, snippets(session, &details)].join("\n\n"),
     ];
     roles::show_app(session, &details, paragraphs, format).await
 }
@@ -498,11 +498,17 @@ fn describe(details: &AppDetails, names: &PrefixNames, secret_id: Option<String>
     ])
 }
 
-fn snippets(details: &AppDetails) -> String {
-    let snippets = details
-        .snippets
-        .iter()
-        .map(|snippet| format!("{}:\n\n{}", snippet.title, snippet.text.trim_end()));
+fn snippets(session: &VaultSession, details: &AppDetails) -> String {
+    // The node names every namespace but the root. Only a shell snippet starts a line with the command, and can run in this context.
+    let option = match session.namespace() {
+        None => session.namespace_option(None),
+        Some(_) => String::new(),
+    };
+    let run = format!("\nconclave run{option} ");
+    let snippets = details.snippets.iter().map(|snippet| {
+        let text = snippet.text.trim_end().replace("\nconclave run ", &run);
+        format!("{}:\n\n{text}", snippet.title)
+    });
     snippets.collect::<Vec<_>>().join("\n\n")
 }
 

@@ -365,14 +365,24 @@ fn missing_provider_advice(session: &VaultSession, team: &teams::Team) -> Option
         vec!["team", "update", team.name.as_str()],
     );
     let update = command_line(session, &words);
+    // --auth-mount moves all groups, so they must have one provider.
+    let mut move_advice = String::new();
+    if team
+        .settings
+        .groups()
+        .iter()
+        .all(|group| group.auth_path == groups[0].auth_path)
+    {
+        move_advice = format!("If it was moved, run `{update} --auth-mount NEW_PATH`. ");
+    }
     words.extend(
         lines
             .iter()
             .flat_map(|line| ["--remove-sso-group", line.as_str()]),
     );
     Some(escape_invisible(&format!(
-        "The provider of {} was deleted or moved. Set it up again, for example with `{}`, and then run `{update}`. \
-         Or remove its groups, which you can then add at another provider:\n\n{}",
+        "The provider of {} was deleted or moved. {move_advice}If it was deleted, set it up again, for example with `{}`, and \
+         then run `{update}`. Or remove its groups, which you can then add at another provider:\n\n{}",
         lines.join(", "),
         command_line(session, &["sso", "setup"]),
         command_line(session, &words)

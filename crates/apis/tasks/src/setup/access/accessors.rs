@@ -65,10 +65,15 @@ impl KvMounts {
     }
 
     /// The rules to write. A grant whose mount was replaced keeps at most those that the policy has. Dropping them could give
-    /// access too, because a read rule overrides any broader write rule.
+    /// access too, because a read rule overrides any broader write rule. An edited policy keeps the rules for its mounts' former types.
     pub(crate) fn accepted_rules(&self, plan: &Plan, access: &[Access], grants: &[Grant]) -> Rules {
         let mut rules = self.rules(access, grants);
-        if let Some(policy) = plan.policy.as_ref().filter(|_| !plan.replaced_grants.is_empty()) {
+        if let Some(policy) = &plan.policy
+            && (policy.is_edited || !plan.replaced_grants.is_empty())
+        {
+            if policy.is_edited {
+                rules = self.as_written(policy).rules(access, grants);
+            }
             let is_accepted = |entry: &Access| !plan.replaced_grants.contains(&entry.key());
             let (mut access, mut grants) = (access.to_vec(), grants.to_vec());
             access.retain(is_accepted);
@@ -83,7 +88,7 @@ impl KvMounts {
 }
 
 /// The mount in the path of an operation that no mount serves: what precedes a known route and the name.
-fn former_mount(path: &str) -> Option<&str> {
+pub(super) fn former_mount(path: &str) -> Option<&str> {
     let (directory, _) = path.rsplit_once('/')?;
     let mut routes = EngineKind::all().flat_map(|kind| kind.traits().use_routes);
     routes.find_map(|known| directory.strip_suffix(known.route)?.strip_suffix('/'))
@@ -94,7 +99,10 @@ pub(super) fn record(plan: &mut Plan, targets: Vec<Target>, old_targets: Vec<Tar
     let old_keys = BTreeMap::from_iter(old_targets.into_iter().map(|old| (old.subject, old.key)));
     let advice = match accept_mounts {
         true => "this update accepts that",
-        false => "this update adds no access for it, and `show` says how to continue",
+        false => {
+            "no rules are added for that grant, but its remaining rules apply to the present mount, for every member or token. \
+             `show` says how to continue"
+        }
     };
     for target in targets {
         let granted = match (old_keys.get(&target.subject), &plan.policy) {

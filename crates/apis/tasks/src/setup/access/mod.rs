@@ -5,10 +5,12 @@
 //! |---|---|
 //! | `request` | validates what is requested, and compares it with what exists |
 //! | `accessors` | which mount each grant was given in |
+//! | `edited` | finds the task's own rules in an edited policy |
 //! | `kv_rules` | the rules for a directory or a secret |
 //! | `repair` | adds the rules that 0.4 left out |
 
 mod accessors;
+mod edited;
 mod kv_rules;
 pub(crate) mod repair;
 mod request;
