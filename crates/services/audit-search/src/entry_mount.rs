@@ -8,6 +8,7 @@ use conclave_types::audit_details::ROLE_ID_INDEX;
 /// chose, which must not hide an entry. The entries of a kind that is missing here match every mount that had their path.
 const MOUNT_RECORD_KINDS: &[&str] = &[
     "acme config",
+    "all secret-ids of approle role",
     "approle role",
     ROLE_ID_INDEX,
     "aws identity configuration",
