@@ -604,6 +604,98 @@ async fn a_removal_fails_if_an_edit_keeps_the_access_at_the_path_of_a_moved_moun
 }
 
 #[tokio::test]
+async fn a_removal_fails_if_an_edit_followed_the_moved_mount() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    create_mount(&fixture, "t", "transit").await;
+    let access = "--write m//a/ --read m//b/ --read-secret m//s --use t/encrypt/k --read z/";
+    fixture.run(&format!("team create a {access}")).await;
+    let mut text = policy_text(&fixture, "team-a").await;
+    for mount in ["m", "t"] {
+        remount(&fixture, mount, &format!("{mount}2")).await;
+        text = text.replace(&format!("path \"{mount}/"), &format!("path \"{mount}2/"));
+    }
+    fixture.root.write_policy("team-a", &text).await;
+    fixture.run("team update a --revoke z/").await;
+    for (revoked, path) in [
+        ("m//b/", "m2/data/b/*"),
+        ("read-secret m//s", "m2/data/s"),
+        ("use t/encrypt/k", "t2/encrypt/k"),
+    ] {
+        let mut command = fixture.command(&fixture.root, "team update a --revoke");
+        let output = command.arg(revoked).output().await.expect("it runs");
+        assert_eq!(output.status.code(), Some(5), "{revoked}: {output:?}");
+        assert_contains(
+            &String::from_utf8_lossy(&output.stderr),
+            &format!("keeps access to {path}"),
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_rule_that_was_added_for_an_upgraded_mount_is_lowered() {
+    let fixture = Fixture::start().await;
+    create_mount(&fixture, "m", "kv").await;
+    fixture.run("team create a --write m//a/ --read m//b/").await;
+    let upgrade = json!({"options": {"version": "2"}});
+    assert!(fixture.root.post("sys/mounts/m/tune", upgrade).await.status < 300);
+    let rule = r#"path "m/data/a/*" { capabilities = ["create","read","update"] }"#;
+    append_rule(&fixture, "team-a", rule).await;
+    fixture.run("team update a --read m//a/").await;
+    let expected = [
+        r#"path "m/a/*" { capabilities = ["list", "read"] }"#,
+        r#"path "m/b/*" { capabilities = ["list", "read"] }"#,
+        r#"path "m/data/a/*" { capabilities = ["read"] }"#,
+    ];
+    assert_eq!(rule_lines(&fixture, "team-a").await, expected);
+}
+
+#[tokio::test]
+async fn the_reformatted_rules_of_a_replaced_mount_are_lowered() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team create a --read m//a/").await;
+    let mut expected = rule_lines(&fixture, "team-a").await;
+    // This rule is the same at both levels, so it stays on several lines.
+    expected.retain(|line| !line.contains("/subkeys/"));
+    fixture.run("team update a --write m//a/").await;
+    let text = policy_text(&fixture, "team-a").await;
+    let text = text
+        .replace("{ capabilities", "{\n  capabilities")
+        .replace("] }", "]\n}");
+    fixture.root.write_policy("team-a", &text).await;
+    remount(&fixture, "m", "m2").await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team update a --read m//a/").await;
+    let mut lines = rule_lines(&fixture, "team-a").await;
+    lines.retain(|line| !line.contains("/subkeys/"));
+    assert_eq!(lines, expected);
+}
+
+#[tokio::test]
+async fn a_removal_in_a_kv_v1_mount_keeps_a_rule_for_the_directory_named_data() {
+    let fixture = Fixture::start().await;
+    create_mount(&fixture, "m", "kv").await;
+    fixture.run("team create a --write m//a/ --read m//b/").await;
+    let rule = r#"path "m/data/b/*" { capabilities = ["read"] }"#;
+    append_rule(&fixture, "team-a", rule).await;
+    fixture.run("team update a --revoke m//b/").await;
+    let policy = policy_text(&fixture, "team-a").await;
+    assert_contains(&policy, rule);
+    assert!(!policy.contains("path \"m/b/*\""), "{policy}");
+}
+
+#[tokio::test]
+async fn a_removal_from_an_edited_application_only_warns_of_a_failed_check() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    fixture.run("app create a --read m//a/ --read z/ --approle").await;
+    append_rule(&fixture, "app-a", OWN_RULE).await;
+    remount(&fixture, "m", "m2").await;
+    assert_contains(&fixture.run("app update a --revoke z/").await, "fails its check");
+}
+
+#[tokio::test]
 async fn a_level_is_lowered_in_an_edited_policy_and_the_edit_can_be_undone() {
     let fixture = Fixture::start().await;
     for (name, kind) in [("m", "kv-v2"), ("n", "kv")] {

@@ -221,7 +221,10 @@ impl Plan {
                 .boxed()
                 .await;
             if changes.keeps_edits() && !report.dry_run {
-                let remaining = removal.remaining_access(api, setup, &mut report.warnings).await?;
+                let remaining = removal
+                    .remaining_access(api, setup, self.policy.as_ref(), &mut report.warnings)
+                    .boxed()
+                    .await?;
                 TaskError::unless_removed(&remaining, &report)?;
             }
             let state = if changes.keeps_edits() {

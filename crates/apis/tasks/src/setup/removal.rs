@@ -10,6 +10,7 @@ use super::{
     issued::LostAccess,
     objects::ENDS_FIELD,
     plan::Plan,
+    record::StoredPolicy,
     rules::Rules,
 };
 use crate::{
@@ -48,6 +49,10 @@ pub(crate) struct Removal {
     old_rules: Rules,
     /// What `old_rules` become. An edited policy need not have all of either.
     new_rules: Rules,
+    /// What the rules for the present mounts are lowered to, if the policy was edited.
+    lowered_rules: Rules,
+    /// The grants before and after the task, if it takes any away.
+    grants: Option<[Granted; 2]>,
     /// The paths whose rules change.
     pub(crate) changed_paths: BTreeSet<String>,
     /// The group or role before the task.
@@ -55,7 +60,7 @@ pub(crate) struct Removal {
 }
 
 /// What the settings of teams and applications share.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Granted {
     pub(super) access: Vec<Access>,
@@ -98,9 +103,9 @@ pub(super) async fn compare_grants(
     removal.policies = access::policies(&plan.setup, &old.grants);
     removal.policies.retain(|name| !kept_policies.contains(name));
     removal.kept_policies = kept_policies;
-    let [old_rules, new_rules] = match &plan.policy {
+    let [old_rules, new_rules, lowered_rules] = match &plan.policy {
         Some(policy) if !policy.is_edited && policy.rules != Rules::default() => {
-            [policy.rules.clone(), rules.clone()]
+            [policy.rules.clone(), rules.clone(), Rules::default()]
         }
         policy => {
             let mounts = KvMounts::find(api, &mut Permissions::default(), &old.access, &old.grants).await?;
@@ -109,12 +114,15 @@ pub(super) async fn compare_grants(
                 _ => [
                     mounts.accepted_rules(plan, &old.access, &old.grants),
                     rules.clone(),
+                    Rules::default(),
                 ],
             }
         }
     };
     let removal = &mut plan.removal;
     (removal.old_rules, removal.new_rules) = (old_rules, new_rules);
+    removal.lowered_rules = lowered_rules;
+    removal.grants = Some([old, new]);
     let [old, new] = [&removal.old_rules, &removal.new_rules].map(|rules| BTreeSet::from_iter(rules.iter()));
     removal.changed_paths = old
         .symmetric_difference(&new)
@@ -212,8 +220,11 @@ impl Removal {
             }
             if opened == 0 || block.contains("\"deny\"") {
                 kept.push_str(&block);
-            } else {
-                kept.extend(path.and_then(|path| new_lines.remove(&path)));
+            } else if let Some(path) = path {
+                match rules.get(&path) {
+                    Some(_) => kept.extend(new_lines.remove(&path)),
+                    None => kept.push_str(&self.lower_rule(&path, &block)),
+                }
             }
             block.clear();
             (opened, closed) = (0, 0);
@@ -221,6 +232,17 @@ impl Removal {
         kept.push_str(&block);
         kept.extend(new_lines.into_values());
         kept
+    }
+
+    /// What remains of a rule that was added or reformatted by hand. It gains no capability, and is empty if the path is revoked.
+    fn lower_rule(&self, path: &str, block: &str) -> String {
+        let mut rule = Rules::default();
+        if let Some(capabilities) = self.new_rules.get(path).or(self.lowered_rules.get(path)) {
+            let mut names: Vec<&str> = capabilities.iter().map(String::as_str).collect();
+            names.retain(|name| block.contains(&format!("\"{name}\"")));
+            rule.allow(path, &names);
+        }
+        rule.to_text()
     }
 
     /// Who loses which paths. It must be read before the first write.
@@ -271,14 +293,27 @@ impl Removal {
         Ok(losses)
     }
 
-    /// The revoked access that edits still give after the task, one clause each.
+    /// The revoked access that edits still give after the task, one clause each. An edit may have followed a moved mount, so this
+    /// also checks the mount's present path. `policy` is the one before the task.
     pub(super) async fn remaining_access(
         &self,
         api: &Api,
         setup: &SetupName,
+        policy: Option<&StoredPolicy>,
         warnings: &mut Vec<String>,
     ) -> Result<Vec<String>, TaskError> {
-        if self.changed_paths.is_empty() {
+        let mut moved = [Rules::default(), Rules::default()];
+        if let (Some(policy), Some(grants)) = (policy, &self.grants) {
+            match KvMounts::compare_moved(api, policy, grants).await {
+                Ok(rules) => moved = rules,
+                Err(error) => warnings.push(format!(
+                    "it is unknown whether {setup} keeps the access in a moved mount: {}",
+                    error.message
+                )),
+            }
+        }
+        let [moved_old, moved_new] = moved;
+        if self.changed_paths.is_empty() && moved_old == moved_new {
             return Ok(Vec::new());
         }
         let mut names = BTreeSet::from_iter(policies_of(&self.holder));
@@ -288,15 +323,19 @@ impl Removal {
         });
         let (mut paths, _) = read_policies(api, &names).await?;
         paths.extend(self.changed_paths.iter().cloned());
+        paths.extend(moved_old.iter().map(|(path, _)| path.clone()));
         let (mut query, mut revoked) = (AccessQuery::default(), Vec::new());
         for path in paths {
             // No rule of a task has this character.
             let probe = path.replace(['*', '+'], "$");
-            let [old, new] = [&self.old_rules, &self.new_rules]
-                .map(|rules| rules.deciding_rule(&probe).cloned().unwrap_or_default());
-            if !old.is_subset(&new) {
+            let mut lost = BTreeSet::<String>::new();
+            for sides in [[&self.old_rules, &self.new_rules], [&moved_old, &moved_new]] {
+                let [old, new] = sides.map(|rules| rules.deciding_rule(&probe).cloned().unwrap_or_default());
+                lost.extend(old.difference(&new).cloned());
+            }
+            if !lost.is_empty() {
                 query.paths.push(probe.clone());
-                revoked.push((path, probe, &old - &new));
+                revoked.push((path, probe, lost));
             }
         }
         query.tokens.insert(TokenQuery {

@@ -18,6 +18,10 @@ impl Rules {
         self.0.iter()
     }
 
+    pub(super) fn get(&self, path: &str) -> Option<&BTreeSet<String>> {
+        self.0.get(path)
+    }
+
     /// Adds those rules of `other` whose paths have none, unless `other` allows more than this. Returns whether it added any.
     pub(crate) fn narrow(&mut self, other: Self) -> bool {
         let (count, nothing) = (self.0.len(), BTreeSet::new());
@@ -53,6 +57,13 @@ impl Rules {
                 self.0.entry(path).or_default().extend(capabilities);
             }
         }
+    }
+
+    /// The rules of `new` that lack a capability that `old` has for the same path.
+    pub(super) fn lowered([old, mut new]: [Self; 2]) -> Self {
+        new.0
+            .retain(|path, kept| old.get(path).is_some_and(|former| !former.is_subset(kept)));
+        new
     }
 
     /// The rules that allow only what both allow.

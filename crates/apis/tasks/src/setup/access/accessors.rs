@@ -1,10 +1,14 @@
 //! Which mount each grant was given in. A policy names paths, so it also applies to any later mount at such a path.
 
 use super::{KvMounts, entries, used_paths};
-use crate::setup::{plan::Plan, rules::Rules};
+use crate::{
+    Api, TaskError,
+    setup::{plan::Plan, record::StoredPolicy, removal::Granted, rules::Rules},
+};
 use conclave_proto::{
     kinds::EngineKind,
-    tasks::{Access, Grant},
+    mount_query::MountQuery,
+    tasks::{Access, AccessLevel, Grant},
 };
 use std::collections::BTreeMap;
 
@@ -84,6 +88,73 @@ impl KvMounts {
             rules.limit_to(&self.rules(&access, &grants), &policy.rules);
         }
         rules
+    }
+
+    /// The rules of the grants before and after a removal, at the paths that their mounts have now. Both are empty unless the
+    /// caller can see a mount that was moved.
+    pub(crate) async fn compare_moved(
+        api: &Api,
+        policy: &StoredPolicy,
+        grants: &[Granted; 2],
+    ) -> Result<[Rules; 2], TaskError> {
+        let Some(record) = policy
+            .record
+            .as_ref()
+            .filter(|record| !record.accessors.is_empty())
+        else {
+            return Ok(Default::default());
+        };
+        let mut query = MountQuery::default();
+        for accessor in record.accessors.values() {
+            query = query.with_accessor(accessor);
+        }
+        let mounts = Self::list(api, &query.route()).await?;
+        let moved = [
+            mounts.follow(policy, &grants[0]),
+            mounts.follow(policy, &grants[1]),
+        ];
+        if moved[0] == grants[0] {
+            return Ok(Default::default());
+        }
+        Ok(moved.map(|side| mounts.rules(&side.access, &side.grants)))
+    }
+
+    /// The grants with the present paths of the mounts in which they were given. A grant whose mount is unknown keeps its path.
+    fn follow(&self, policy: &StoredPolicy, granted: &Granted) -> Granted {
+        let present_path = |key: &str| -> Option<String> {
+            let accessor = policy.accessor(key)?;
+            let (path, _) = self
+                .engines
+                .iter()
+                .find(|(_, engine)| engine.accessor == *accessor)?;
+            Some(path.clone())
+        };
+        let follow_entry = |mut entry: Access| {
+            // A lowered grant is recorded with its former level.
+            let writable = Access {
+                level: AccessLevel::Write,
+                ..entry.clone()
+            };
+            if let Some(path) = present_path(&entry.key()).or_else(|| present_path(&writable.key())) {
+                entry.mount = path;
+            }
+            entry
+        };
+        let mut moved = granted.clone();
+        for entry in &mut moved.access {
+            *entry = follow_entry(entry.clone());
+        }
+        for grant in &mut moved.grants {
+            if let Some(entry) = grant.as_entry() {
+                *grant = Grant::secret(follow_entry(entry));
+            } else if let Grant::Use { path } = grant
+                && let Some(mount) = present_path(path.as_str())
+                && let Some(start) = former_mount(path.as_str()).map(str::len)
+            {
+                path.replace_range(..=start, &mount);
+            }
+        }
+        moved
     }
 }
 

@@ -9,14 +9,28 @@ use std::collections::{BTreeMap, BTreeSet};
 impl KvMounts {
     /// The rules of an edited policy's grants before and after a removal. The former also have what the removal takes away in the
     /// present mounts, and any stored rule that it would take away in a mount of another type.
-    pub(crate) fn compare_edited(&self, policy: &StoredPolicy, old: &Granted, new: &Granted) -> [Rules; 2] {
+    /// The third are the rules that it lowers in the present mounts.
+    pub(crate) fn compare_edited(&self, policy: &StoredPolicy, old: &Granted, new: &Granted) -> [Rules; 3] {
         let rules_in = |mounts: &Self| [old, new].map(|side| mounts.rules(&side.access, &side.grants));
-        let [mut old_rules, new_rules] = rules_in(&self.as_written(policy));
+        let written = self.as_written(policy);
+        let [mut old_rules, new_rules] = rules_in(&written);
         old_rules.add_lost(rules_in(self), None);
-        for mounts in of_each_type(policy, old) {
+        // No mount becomes KV v1, so a grant's own KV v1 mount never had another type.
+        let mut original_v1 = BTreeSet::new();
+        for target in self.targets(&old.access, &old.grants) {
+            let mount = format!("{}/", target.path);
+            if self.version(&mount) == Some(1)
+                && written.version(&mount) == Some(1)
+                && target.accessor.as_ref() == policy.accessor(&target.key)
+            {
+                original_v1.insert(mount);
+            }
+        }
+        for mut mounts in of_each_type(policy, old) {
+            mounts.engines.retain(|mount, _| !original_v1.contains(mount));
             old_rules.add_lost(rules_in(&mounts), Some(&policy.rules));
         }
-        [old_rules, new_rules]
+        [old_rules, new_rules, Rules::lowered(rules_in(self))]
     }
 
     /// The mounts of the policy's grants, each with the type that explains most of its rules. The present type wins a tie.

@@ -75,21 +75,15 @@ impl RoleCredentials {
 }
 
 impl KvMounts {
-    /// Finds the mounts. A caller who has no capability in one of those that are named needs to read its `sys/mounts`.
-    pub(crate) async fn find(
-        api: &Api,
-        permissions: &mut Permissions,
-        access: &[Access],
-        grants: &[Grant],
-    ) -> Result<Self, TaskError> {
+    /// The mounts that the route of a [`MountQuery`] lists.
+    async fn list(api: &Api, route: &str) -> Result<Self, TaskError> {
         let request = json!({ "namespace": Some(api.namespace()).filter(|path| !path.is_empty()) });
-        let list: MountList = api.native_post(&mounts_route(access, grants), &request).await?;
+        let list: MountList = api.native_post(route, &request).await?;
         let mut mounts = Self {
             namespace: api.namespace().to_owned(),
             engines: BTreeMap::new(),
             default_path: SECRET_MOUNT.to_owned(),
         };
-        let as_directory = |path: &str| format!("{path}/").trim_start_matches('/').to_owned();
         let top = as_directory(api.namespace());
         for mount in list.mounts {
             if let Some(child) = as_directory(&mount.namespace).strip_prefix(&top) {
@@ -99,6 +93,18 @@ impl KvMounts {
                 mounts.add(child, &mount.path, &mount.kind, &mount.accessor, mount.kv_version);
             }
         }
+        Ok(mounts)
+    }
+
+    /// Finds the mounts. A caller who has no capability in one of those that are named needs to read its `sys/mounts`.
+    pub(crate) async fn find(
+        api: &Api,
+        permissions: &mut Permissions,
+        access: &[Access],
+        grants: &[Grant],
+    ) -> Result<Self, TaskError> {
+        let mut mounts = Self::list(api, &mounts_route(access, grants)).await?;
+        let top = as_directory(api.namespace());
         let mut paths: BTreeSet<String> = used_paths(grants).map(str::to_owned).collect();
         paths.extend(
             entries(access, grants)
@@ -292,6 +298,10 @@ impl KvMounts {
     pub(crate) fn is_written_for(&self, rules: &Rules, access: &[Access], grants: &[Grant]) -> bool {
         kv_rules::narrowed(rules, access).0 == self.rules(access, grants)
     }
+}
+
+fn as_directory(namespace: &str) -> String {
+    format!("{namespace}/").trim_start_matches('/').to_owned()
 }
 
 /// The route that lists every mount that these entries can mean.
