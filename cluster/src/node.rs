@@ -501,6 +501,7 @@ impl Cluster {
 pub(crate) struct Inner {
     options: ClusterOptions,
     start_time: Instant,
+    commit_wait: status_publisher::CommitWait,
     removal: removal::RemovalDetector,
     raft: RaftNode,
     store: Arc<Store>,

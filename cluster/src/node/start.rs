@@ -90,6 +90,7 @@ async fn open_and_spawn(
         forwarded_admission: Arc::new(Semaphore::new(options.proposal_queue_bytes)),
         options,
         start_time: Instant::now(),
+        commit_wait: Default::default(),
         removal: RemovalDetector::default(),
         raft,
         store,

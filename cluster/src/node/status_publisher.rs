@@ -8,7 +8,12 @@ use crate::{
 use conclave_raft::node::RaftStatus;
 use conclave_state_machine::state::retry_on_corruption;
 use futures::FutureExt;
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::time::Instant;
 
 /// Refresh interval for values that change without an event.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
@@ -16,6 +21,22 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum interval between updates caused only by log growth, which changes the Raft status with every
 /// entry.
 const PUBLISH_INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// The commit index, and since when a later entry has been waiting. Followers whose disks hang still answer heartbeats, so only
+/// this shows that no quorum stores entries.
+#[derive(Default)]
+pub(super) struct CommitWait(Mutex<Option<(Option<u64>, Instant)>>);
+
+impl CommitWait {
+    /// For how long the log has had uncommitted entries without committing any.
+    fn observe(&self, raft: &RaftStatus, now: Instant) -> Duration {
+        let mut wait = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier_wait = wait.filter(|(index, _)| *index == raft.committed_index);
+        *wait = (raft.last_log_index > raft.committed_index)
+            .then(|| earlier_wait.unwrap_or((raft.committed_index, now)));
+        wait.map_or(Duration::ZERO, |(_, since)| now - since)
+    }
+}
 
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
@@ -108,6 +129,7 @@ impl Inner {
         let report = *self.clock_report.borrow();
         let is_removed = self.removal.is_removed(raft.raft_id, &raft.members) || report.removed_per_quorum;
         let staleness = self.barriers.staleness();
+        let commit_wait = self.commit_wait.observe(&raft, Instant::now());
         Ok(ClusterStatus {
             dev: self.raft.dev(),
             removed: is_removed,
@@ -115,7 +137,9 @@ impl Inner {
             state_time_ms: meta.time_ms,
             digest: last_digest(&view)?,
             staleness_ms: staleness.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
-            quorum_lost: staleness.unwrap_or_else(|| self.start_time.elapsed())
+            quorum_lost: staleness
+                .unwrap_or_else(|| self.start_time.elapsed())
+                .max(commit_wait)
                 > self.options.staleness_bound * 3 / 2,
             clock_skew_ms: report.skew_ms,
             time_ahead_ms: report.time_ahead_ms,
@@ -146,6 +170,32 @@ mod tests {
         identity::{NodeRecord, RaftId},
         node::Member,
     };
+
+    #[test]
+    fn an_entry_waits_until_the_commit_index_advances() {
+        let (commit_wait, start) = (CommitWait::default(), Instant::now());
+        let steps = [
+            (0, 5, 5),
+            (10, 6, 5),
+            (12, 7, 5),
+            (14, 7, 5),
+            (15, 7, 6),
+            (16, 7, 6),
+            (17, 7, 7),
+            (30, 8, 7),
+        ];
+        let waits_s = steps.map(|(time_s, last_index, committed_index)| {
+            let raft = RaftStatus {
+                last_log_index: Some(last_index),
+                committed_index: Some(committed_index),
+                ..RaftStatus::default()
+            };
+            commit_wait
+                .observe(&raft, start + Duration::from_secs(time_s))
+                .as_secs()
+        });
+        assert_eq!(waits_s, [0, 0, 2, 4, 0, 1, 0, 0]);
+    }
 
     fn status(change: fn(&mut RaftStatus, &mut Member)) -> RaftStatus {
         let mut status = RaftStatus::default();

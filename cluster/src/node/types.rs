@@ -78,7 +78,7 @@ pub struct ClusterStatus {
     /// Age in milliseconds of the last quorum confirmation by this node; `None`: never.
     pub staleness_ms: Option<u64>,
     /// This node has had no quorum confirmation for 1.5 times the staleness bound, counted from its start if
-    /// it never had one. It may still name a leader: elections begin with pre-votes, so its vote for a lost
+    /// it never had one, or its newest entries have waited that long for a commit. It may still name a leader: elections begin with pre-votes, so its vote for a lost
     /// leader stays.
     pub quorum_lost: bool,
     /// Skew of this node's wall clock from the voters' median, once measured.
