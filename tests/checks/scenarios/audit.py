@@ -67,6 +67,9 @@ def breaks_devices(lab: Lab) -> None:
             limit_audit_log(cluster, "16KiB", "prune-oldest")
             cluster.write(150)
             limit_audit_log(cluster, "1GiB", "prune-oldest")
+            # Otherwise the device still finds the pruned entries in the node's memory.
+            node.restart()
+            cluster.write()
         reported()
         cluster.advance(25 * 3600)
     with fault(cluster, "a restore pauses the device", behind, Doctor("audit", "paused")) as reported:
