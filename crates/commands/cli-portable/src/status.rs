@@ -360,7 +360,7 @@ pub(super) fn node_warnings(response: &Result<NodeStatus, ClientError>) -> Vec<S
         notes.push("this node was removed from the cluster and no longer takes part in Raft".to_owned());
     } else if status.quorum_lost {
         notes.push(
-            "no majority of the nodes is reachable, so this node has no quorum and cannot serve requests"
+            "no majority of the nodes is reachable or can write to its disk, so this node has no quorum and cannot serve requests"
                 .to_owned(),
         );
     }

@@ -2,10 +2,18 @@
 
 use super::{Fixture, assert_contains, assert_unchanged, issuer::Issuer, readable};
 use conclave_testkit::{
+    TestCluster,
     setec::{TestResponse, send},
     vault::Vault,
 };
 use serde_json::{Value, json};
+
+/// On a fast host, the revoked tokens of these tests would exceed the default rate of unknown tokens.
+async fn start() -> Fixture {
+    let builder = TestCluster::builder().nodes(1).production();
+    let builder = builder.setting("limits.unknown_keys_per_s_per_source", "10000");
+    Fixture::with_cluster(builder.start().await).await
+}
 
 /// One run of a task in a namespace.
 struct Attempt<'a> {
@@ -72,7 +80,7 @@ fn access(prefix: &str) -> Value {
 
 #[tokio::test]
 async fn a_team_never_mixes_its_old_and_new_settings() {
-    let fixture = Fixture::start().await;
+    let fixture = start().await;
     let issuer = Issuer::set_up(&fixture).await;
     for_every_step(&fixture, async |attempt| {
         let [name, old_group, new_group] =
@@ -109,7 +117,7 @@ async fn a_team_never_mixes_its_old_and_new_settings() {
 
 #[tokio::test]
 async fn an_application_ends_with_one_login_and_one_secret_id() {
-    let (fixture, issuer) = (Fixture::start().await, Issuer::start().await);
+    let (fixture, issuer) = (start().await, Issuer::start().await);
     for_every_step(&fixture, async |attempt| {
         let (name, mount) = (format!("app-{}", attempt.uses), format!("ci-{}", attempt.uses));
         let login = json!({"method": "github", "repository": "acme/shop", "any_branch": true, "audience": "a"});
@@ -151,7 +159,7 @@ async fn an_application_ends_with_one_login_and_one_secret_id() {
 
 #[tokio::test]
 async fn single_sign_on_is_finished_by_repeating_it() {
-    let (fixture, issuer) = (Fixture::start().await, Issuer::start().await);
+    let (fixture, issuer) = (start().await, Issuer::start().await);
     for_every_step(&fixture, async |mut attempt| {
         attempt.namespace = format!("n{}", attempt.uses);
         let namespace = &attempt.namespace;
