@@ -35,11 +35,11 @@ pub(super) async fn check_location(
         return Ok(());
     }
     let events = events_at(api, &location, to_ms).await?;
-    let first = events.objects.first();
     if let Some(obstacle) = replacement(api, &location, &events).await? {
         report.obstacles.push(obstacle);
-    } else if events.is_restricted || first.is_some_and(|entry| entry.event.difference.before.is_none()) {
-        // The mount may be new. If its namespace is new too, a mount of an ancestor can have had the same full path.
+    } else {
+        // A mount of an ancestor can have had the same full path, if the namespace was created or restored since. Neither
+        // adds an event at this path.
         let (full_path, mut start) = (location.to_string(), 0);
         for name in location.namespace.iter().flat_map(|path| path.split('/')) {
             let (ancestor, path) = full_path.split_at(start);

@@ -94,10 +94,9 @@ impl Timelines {
             // History knows only present paths, but a mount or namespace may have had this one at that time.
             Err(mut error) if error.code == ErrorCode::NotFound => {
                 if request.secrets.is_some() {
-                    error.message.push_str(
-                        "; the mount may have been moved or deleted, and a namespace may have its path now. `conclave \
-                         history --kind mount` shows what happened to it",
-                    );
+                    error
+                        .message
+                        .push_str("; `conclave history --kind mount` shows whether it was moved or deleted");
                 }
                 return match check_location(api, request, report).await {
                     Ok(false) => Ok(Self::default()),

@@ -413,20 +413,49 @@ async fn the_printed_command_brings_a_mount_back_to_an_empty_path() {
 }
 
 #[tokio::test]
-async fn an_undo_names_the_likely_cause_if_a_namespace_hides_a_former_mount() {
+async fn the_printed_commands_free_a_path_whose_first_segment_a_namespace_took() {
     let cluster = start().await;
     let admin = Cli::administrator(&cluster);
-    admin.succeed("mount create d/kv");
-    put(&admin, "d/kv//db", "one");
-    put(&admin, "app/db", "one");
-    let time = start_of_last_change(&admin);
-    admin.succeed("mount move d/kv away --yes");
-    admin.succeed("namespace create d");
-    admin.expect(
-        &format!("undo --to {time} --namespace root --mount d/kv --yes"),
-        3,
-        &["no KV mount", "`conclave history --kind mount`"],
-    );
+    for command in [
+        "namespace create eu",
+        "namespace create c",
+        "mount create kv --namespace c",
+        "namespace delete c --yes",
+        "mount create a/kv",
+        "mount create b/kv",
+        "mount create c/kv",
+        "mount create d/kv --namespace eu",
+    ] {
+        admin.succeed(command);
+    }
+    for (mount, removal, arrival) in [
+        ("a/kv", "move a/kv away", "create a"),
+        ("b/kv", "delete b/kv", "create b"),
+        // The restored namespace has another mount at the full path.
+        ("c/kv", "move c/kv away", "restore c"),
+        ("eu/d/kv", "move d/kv away --namespace eu", "create eu/d"),
+    ] {
+        let name = format!("{mount}//db");
+        put(&admin, &name, "one");
+        put(&admin, "other", mount);
+        let undo = format!("undo --to {} --mount {mount} --yes", start_of_last_change(&admin));
+        put(&admin, &name, "two");
+        admin.succeed(&format!("mount {removal} --yes"));
+        admin.succeed(&format!("namespace {arrival}"));
+        assert_eq!(follow_advice(&admin, &undo), 2, "{mount}");
+        admin.succeed(&undo);
+        assert_eq!(admin.succeed(&format!("get {name}")), "one");
+    }
+
+    // The undo of one change finds the mount at any path.
+    put(&admin, "b/kv//db", "three");
+    let undo = format!("undo {} --yes", last_id(&admin));
+    admin.succeed("mount delete b/kv --yes");
+    admin.succeed("namespace create b");
+    admin.expect(&undo, 1, &["`conclave mount restore`", "with --to"]);
+    admin.succeed("mount restore b/kv --to restored");
+    admin.succeed(&undo);
+    assert_eq!(admin.succeed("get restored//db"), "one");
 }
 
 #[tokio::test]

@@ -74,8 +74,8 @@ pub(super) async fn plan(
     for timeline in timelines {
         let latest = timeline.latest();
         let Some(location) = &latest.event.location else {
-            let reason =
-                "it is not in a KV mount that exists; `conclave mount restore` brings a deleted mount back";
+            let reason = "it is not in a KV mount that exists; `conclave mount restore` brings a deleted mount back, with \
+                          --to if another mount or a namespace has taken its path";
             report.obstacles.push(obstacle(&latest.subject, reason));
             continue;
         };
