@@ -276,6 +276,7 @@ test("offboarding locks a person out, and revokes only the selected credentials"
   expect(await statusOf(cluster, "auth/token/lookup-self", token)).toBe(200);
   await loseResponse(page, "people/offboard");
   await button(page, "Offboard and revoke 1 credential").click();
+  await expect(page.getByRole("dialog")).toContainText("or they may log in as a new person");
   await typeAndConfirm(page, "niklaus", "Offboard");
   await expect(page.getByRole("alert")).toContainText("The task was interrupted");
   await button(page, "Repeat and finish").click();

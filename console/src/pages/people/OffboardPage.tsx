@@ -190,7 +190,7 @@ function Flow(props: FlowProps) {
         }
       : {
           title: `Offboard ${person.name}?`,
-          message: `They are logged out everywhere, and cannot log in again. ${consequence}`,
+          message: `Their linked logins are logged out and blocked. Disable any account that they have at an identity provider too, or they may log in as a new person. ${consequence}`,
           confirmLabel: "Offboard",
           typeToConfirm: isRepeat ? undefined : person.name,
         };
