@@ -1,9 +1,9 @@
 //! What callers without `audit` see of history.
 
-use super::{history, names, native, page_and_rows, parse_page, read_policy, start, write};
+use super::{as_administrator, history, names, native, page_and_rows, parse_page, read_policy, start, write};
 use conclave_proto::history::HistoryPage;
 use conclave_testkit::{
-    TestCluster,
+    TIMEOUT, TestCluster, eventually,
     setec::{Setec, send},
     vault::Vault,
 };
@@ -132,6 +132,45 @@ async fn visible_events_and_hidden_parents_are_found_behind_many_hidden_events()
     assert!(page.has_hidden_events && page.next.is_none());
     let child_id = child["id"].as_str().expect("an ID");
     assert_eq!(json!(page.hidden_parents[child_id]), json!([parent["id"]]));
+}
+
+/// Rule 22. The hidden policy `kv` has more bytes of history than a request examines, so examining it would end the page.
+#[tokio::test]
+async fn the_end_of_a_page_does_not_confirm_a_hidden_object_with_the_queried_name() {
+    let (cluster, root) = start().await;
+    for mount in ["kv", "other"] {
+        write(&root, &format!("sys/mounts/{mount}"), json!({"type": "kv"})).await;
+    }
+    let rules = ["kv/*", "other/*"].map(read_policy);
+    root.write_policy("reader", &rules.concat()).await;
+    let (reader, _) = root.create_token(json!({"policies": ["reader"]})).await;
+    let comment = "x".repeat(400_000);
+    for number in 0..24 {
+        let policy = format!("# {comment}\n{}", read_policy(&number.to_string()));
+        root.write_policy("kv", &policy).await;
+    }
+    // Every query scans the latest 384 records before it uses the index.
+    add_hidden_events(&root, 400).await;
+
+    let by_name = |name: &str| json!({"configuration": {"name": name}});
+    let by_path = |name: &str| json!({"configuration": {"namespace": "", "kind": "mount", "name": name}});
+    eventually("the index is built", TIMEOUT, async || {
+        match page_for(&cluster, &reader, by_name("other")).await.next {
+            None => Ok(()),
+            Some(next) => Err(format!("a scan ended at {next}")),
+        }
+    })
+    .await;
+    let page = parse_page(as_administrator(&cluster, "history/list", by_path("kv")).await);
+    assert!(page.next.is_some(), "the policy's history must not fit a page");
+    for query in [by_name("kv"), by_path("kv"), by_path("other")] {
+        let page = page_for(&cluster, &reader, query.clone()).await;
+        assert!(
+            page.changes.is_empty() && !page.has_hidden_events,
+            "{query}: {page:?}"
+        );
+        assert_eq!(page.next, None, "{query}");
+    }
 }
 
 mod slow {
