@@ -84,18 +84,14 @@ impl PastReader<'_> {
             change: None,
             object: None,
             name_key,
+            rows: HistoryRows::all(),
         };
         let (runtime, mut gaps) = (Handle::current(), Vec::new());
         let (mut cursor, mut record_count) = (None, 0);
         loop {
-            let stretch = self.reader.read(
-                selection,
-                HistoryRows::all(),
-                cursor,
-                STRETCH_RECORDS,
-                None,
-                self.app.deadline(),
-            );
+            let stretch = self
+                .reader
+                .read(&selection, cursor, STRETCH_RECORDS, None, self.app.deadline());
             let stretch = runtime.block_on(stretch)?;
             let unreadable_ms = stretch
                 .unreadable_ms
@@ -109,7 +105,7 @@ impl PastReader<'_> {
         }
         // Read last, to include what was pruned during the scan.
         selection.since_ms = self.time_ms;
-        gaps.extend(runtime.block_on(self.reader.gaps(selection, self.app.deadline()))?);
+        gaps.extend(runtime.block_on(self.reader.gaps(&selection, self.app.deadline()))?);
         Ok(gaps)
     }
 

@@ -86,11 +86,6 @@ pub trait AdmittedToken: Send + Sync {
         Box::pin(async { Ok(Box::new(|_: &NamespacePath| vec![String::new()]) as Box<MountPrefixes>) })
     }
 
-    /// Narrows the search for the paths that [`Self::readable_paths`] accepts. Apart from case, each starts with one of these.
-    fn rule_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
-        Box::pin(async { Ok(Box::new(|_: &NamespacePath| vec![String::new()]) as Box<MountPrefixes>) })
-    }
-
     /// Like [`Self::retain_usable`], and also keeps the mounts of the namespaces whose mounts the token may list.
     fn retain_known<'a>(
         &'a self,
@@ -99,9 +94,9 @@ pub trait AdmittedToken: Send + Sync {
         self.retain_usable(mounts)
     }
 
-    /// Tests whether the policies allow reading a path of Vault's API, in this node's applied state. It audits nothing.
-    fn readable_paths(&self) -> BoxFuture<'_, Result<Box<PathFilter>, OperationError>> {
-        Box::pin(async { Ok(Box::new(|_: &NamespacePath, _: &str| false) as Box<PathFilter>) })
+    /// The paths of Vault's API that the policies allow reading, in this node's applied state. It audits nothing.
+    fn readable_paths(&self) -> BoxFuture<'_, Result<ReadablePaths, OperationError>> {
+        Box::pin(async { Ok(ReadablePaths::all_or_none(false)) })
     }
 
     /// The token's policies and limits.
@@ -128,6 +123,26 @@ pub type PathFilter = dyn Fn(&NamespacePath, &str) -> bool + Send + Sync;
 
 /// Returns paths within a namespace. Each mount that a token can use there contains one of them, or starts with one.
 pub type MountPrefixes = dyn Fn(&NamespacePath) -> Vec<String> + Send + Sync;
+
+/// The paths that a caller may read. All fields come from one ACL, so they agree even if a policy changes.
+pub struct ReadablePaths {
+    pub is_readable: Arc<PathFilter>,
+    /// Apart from case, each readable path starts with one of these.
+    pub rule_prefixes: Box<MountPrefixes>,
+    /// See [`AdmittedToken::mount_prefixes`].
+    pub mount_prefixes: Box<MountPrefixes>,
+}
+
+impl ReadablePaths {
+    pub fn all_or_none(is_readable: bool) -> Self {
+        let whole_namespace = |_: &NamespacePath| vec![String::new()];
+        Self {
+            is_readable: Arc::new(move |_: &NamespacePath, _: &str| is_readable),
+            rule_prefixes: Box::new(whole_namespace),
+            mount_prefixes: Box::new(whole_namespace),
+        }
+    }
+}
 
 /// A caller who reads policies.
 pub struct PolicyReader {

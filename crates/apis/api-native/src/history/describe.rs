@@ -77,13 +77,9 @@ impl Locations {
             };
             self.mounts.get(&store)?.live.as_ref()
         });
-        // A KV mount can have moved to another namespace.
-        let namespace = mount
-            .flatten()
-            .map_or(&namespace.path, |mount| &mount.namespace.path);
         let mount = mount.map(|mount| Some(mount?.path.as_str()));
         ObjectLocation {
-            namespace: Some(namespace),
+            namespace: Some(&namespace.path),
             mount: mount.flatten(),
             path: mount
                 .unwrap_or(Some(""))

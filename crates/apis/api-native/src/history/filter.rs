@@ -5,7 +5,7 @@ use super::{
     replacement::PathQuery,
 };
 use crate::{audit::invalid_field, call::Call, errors::NativeError};
-use conclave_api::token_auth::{PathFilter, SecretAccess};
+use conclave_api::token_auth::{PathFilter, ReadablePaths, SecretAccess};
 use conclave_audit::history_note::{ObjectChange, ObjectOutline, OutlineFilter};
 use conclave_cluster::{
     model::{HistoryTag, NameHmac, NameKey},
@@ -16,9 +16,12 @@ use conclave_proto::{
     messages::ErrorCode,
     store::Location,
 };
-use conclave_service::operations::{
-    OperationError,
-    history::{ChangedObject, DecryptedEvent, HistorySelection},
+use conclave_service::{
+    mounts::LocatedMount,
+    operations::{
+        OperationError,
+        history::{ChangedObject, DecryptedEvent, HistoryRows, HistorySelection},
+    },
 };
 use conclave_types::{
     calendar::to_state_ms,
@@ -52,6 +55,9 @@ pub(super) struct EventFilter<'a> {
     pub(super) selection: HistorySelection,
     /// The store that the query selects, if it exists.
     pub(super) store: Option<StorePath>,
+    /// The mount whose configuration the query selects, if the caller has a permission in it. Hidden events elsewhere then
+    /// do not count.
+    pub(super) usable_mount: Option<Arc<LocatedMount>>,
     /// `None` if the caller has `audit`, and so sees everything.
     pub(super) restriction: Option<Restriction<'a>>,
     /// See [`conclave_proto::history::HistoryPage::has_hidden_events`]. It must not confirm a name that the caller guesses.
@@ -62,13 +68,11 @@ pub(super) struct EventFilter<'a> {
 
 /// What a caller without `audit` may see.
 pub(super) struct Restriction<'a> {
-    is_readable: Arc<PathFilter>,
+    pub(super) paths: ReadablePaths,
     /// The decisions about secrets so far.
     visible_secrets: BTreeMap<FullName, bool>,
     /// The query's namespace, if that is the token's own. The token did not guess it, so hidden events elsewhere do not count.
     own_namespace: Option<String>,
-    /// Whether the query selects a mount in which the caller has a permission. Hidden events elsewhere then do not count either.
-    has_usable_mount: bool,
     pub(super) path_query: Option<PathQuery<'a>>,
 }
 
@@ -128,13 +132,14 @@ impl<'a> EventFilter<'a> {
             change: parse_id("change", query.change.as_deref())?.map(u64::from_be_bytes),
             object: parse_id("object", object)?.map(HistoryTag),
             name_key: name_key.transpose()?,
+            rows: HistoryRows::all(),
         };
         let is_operator = call.caller.current_grants().allows_cluster(Right::Operate);
-        let is_readable: Option<Box<PathFilter>> = match call.credential.token() {
+        let paths = match call.credential.token() {
             _ if !is_restricted => None,
             Some(token) => Some(token.readable_paths().await?),
             // As for the native API's views of policies and mounts.
-            None => Some(Box::new(move |_, _| is_operator)),
+            None => Some(ReadablePaths::all_or_none(is_operator)),
         };
         let namespace = query
             .configuration
@@ -147,14 +152,16 @@ impl<'a> EventFilter<'a> {
             }
             _ => None,
         };
-        let (mut has_usable_mount, mut path_query) = (false, None);
-        if let Some(filter) = query.configuration.as_ref().filter(|_| is_restricted) {
+        let (mut usable_mount, mut path_query) = (None, None);
+        if let Some(filter) = &query.configuration {
             if let (Some(namespace), Some(mount)) = (namespace, &filter.mount) {
                 let path = full_path(namespace, mount);
                 let mounts = locations.usable_mounts(call, &path, true);
-                has_usable_mount = !mounts.await?.is_empty();
+                usable_mount = mounts.await?.into_iter().next();
             }
-            path_query = PathQuery::new(call, filter, locations).await?;
+            if is_restricted {
+                path_query = PathQuery::new(call, filter, locations).await?;
+            }
         }
         Ok(Self {
             call,
@@ -162,11 +169,11 @@ impl<'a> EventFilter<'a> {
             locations,
             selection,
             store,
-            restriction: is_readable.map(|is_readable| Restriction {
-                is_readable: is_readable.into(),
+            usable_mount,
+            restriction: paths.map(|paths| Restriction {
+                paths,
                 visible_secrets: BTreeMap::new(),
                 own_namespace,
-                has_usable_mount,
                 path_query,
             }),
             has_hidden_events: false,
@@ -186,7 +193,7 @@ impl<'a> EventFilter<'a> {
     /// Selects the objects that a restricted caller may not read.
     pub(super) fn hidden_objects(&self) -> Option<Arc<OutlineFilter>> {
         let (is_readable, locations) = (
-            self.restriction.as_ref()?.is_readable.clone(),
+            self.restriction.as_ref()?.paths.is_readable.clone(),
             self.locations.clone(),
         );
         Some(Arc::new(move |object: &ObjectOutline| {
@@ -327,17 +334,17 @@ impl<'a> EventFilter<'a> {
         let counts_if_hidden = self.query.configuration.as_ref().is_none_or(|filter| {
             filter.name.is_none()
                 && filter.object.is_none()
-                && (is_selected || !restriction.has_usable_mount)
+                && (is_selected || self.usable_mount.is_none())
                 && filter.kind.as_ref().is_none_or(|kind| *kind == object.kind)
         });
         let Some(namespace) = location.namespace else {
             self.has_hidden_events |= counts_if_hidden;
             return false;
         };
-        if may_read_object(object, &location, &*restriction.is_readable) {
+        if may_read_object(object, &location, &*restriction.paths.is_readable) {
             return is_selected;
         }
-        let is_readable = |path: &str| (restriction.is_readable)(namespace, path);
+        let is_readable = |path: &str| (restriction.paths.is_readable)(namespace, path);
         let path_query = restriction.path_query.as_ref();
         self.has_hidden_events |=
             counts_if_hidden || path_query.is_some_and(|query| query.may_be_replaced_by(object, is_selected));

@@ -3,11 +3,9 @@
 //! Where a page ends depends on the number of events found. So a restricted caller's query supplies a key only if they know
 //! its mount, or if the index leaves out what they may not read (rule 22).
 
-use super::{
-    describe::full_path,
-    filter::{EventFilter, KINDS},
-};
+use super::filter::{EventFilter, KINDS};
 use crate::views::retain_usable;
+use conclave_api::token_auth::ReadablePaths;
 use conclave_service::{
     mounts::LocatedMount,
     operations::{
@@ -50,23 +48,13 @@ impl EventFilter<'_> {
             }
             return Ok(Some(of_key(HistoryKey::Name(name), is_hidden)));
         }
-        if let Some((namespace, mount)) =
-            filter.and_then(|filter| filter.namespace.as_ref().zip(filter.mount.as_ref()))
-        {
-            let path = full_path(namespace, mount);
-            if let Some(mount) = self
-                .locations
-                .usable_mounts(self.call, &path, true)
-                .await?
-                .first()
-            {
-                return Ok(Some(of_key(objects_in(mount, ""), None)));
-            }
+        if let Some(mount) = &self.usable_mount {
+            return Ok(Some(of_key(objects_in(mount, ""), None)));
         }
-        if self.has_hidden_events {
+        if let Some(restriction) = restriction.filter(|_| self.has_hidden_events) {
             let is_hidden = self.hidden_objects();
             return Ok(self
-                .permitted_keys()
+                .permitted_keys(&restriction.paths)
                 .await?
                 .map(|keys| HistoryLookup { keys, is_hidden }));
         }
@@ -75,12 +63,11 @@ impl EventFilter<'_> {
     }
 
     /// Keys for everything that a restricted caller may read. `None` if a grant applies to every store.
-    async fn permitted_keys(&self) -> Result<Option<Vec<HistoryKey>>, OperationError> {
+    async fn permitted_keys(&self, paths: &ReadablePaths) -> Result<Option<Vec<HistoryKey>>, OperationError> {
         let (app, directory) = (&self.call.app, &self.locations.mounts);
         let (mut keys, mut stores) = (Vec::new(), Vec::new());
-        if let Some(token) = self.call.credential.token() {
-            let (mount_prefixes, rule_prefixes) =
-                (token.mount_prefixes().await?, token.rule_prefixes().await?);
+        if self.call.credential.is_token() {
+            let (mount_prefixes, rule_prefixes) = (&paths.mount_prefixes, &paths.rule_prefixes);
             for namespace in directory
                 .homes()
                 .iter()

@@ -20,7 +20,6 @@ use crate::{
 };
 use conclave_api::past::unreadable_gap;
 use conclave_proto::history::{HistoryPage, HistoryQuery, HistoryRetention};
-use conclave_service::operations::history::HistoryRows;
 use describe::Locations;
 use filter::EventFilter;
 use page::PageBuilder;
@@ -49,23 +48,24 @@ pub(super) async fn list(call: Call) -> Result<Json<HistoryPage>, NativeError> {
         .await?;
     let locations = Locations::read(app).await?;
     let mut filter = EventFilter::new(&call, &query, &locations, reader.is_restricted).await?;
-    let mut gaps = reader.gaps(filter.selection, app.deadline()).await?;
+    let mut gaps = reader.gaps(&filter.selection, app.deadline()).await?;
     let (mut record_count, mut note_bytes, mut stretch_records) = (0, 0, STRETCH_RECORDS_MIN);
     let may_end_early = reader.is_restricted && query.limit.is_none() && query.secrets.is_none();
     let mut unlisted_records = 0;
     // Fewer events matter once the page is known to have hidden ones, so that leads to another lookup.
-    let (mut rows, mut looked_up_with) = (HistoryRows::all(), None);
+    let mut looked_up_with = None;
     'page: loop {
         if unlisted_records >= RECORDS_BEFORE_LOOKUP && looked_up_with != Some(filter.has_hidden_events) {
             looked_up_with = Some(filter.has_hidden_events);
-            if let Some(lookup) = filter.lookup().await? {
-                rows = reader.look_up(lookup, app.deadline()).await?.unwrap_or(rows);
+            if let Some(lookup) = filter.lookup().await?
+                && let Some(rows) = reader.look_up(lookup, app.deadline()).await?
+            {
+                filter.selection.rows = rows;
             }
         }
         let is_skipped = filter.skipped_objects();
         let stretch = reader.read(
-            filter.selection,
-            rows.clone(),
+            &filter.selection,
             cursor,
             stretch_records,
             is_skipped,

@@ -14,7 +14,7 @@ use crate::{
 use conclave_api::{
     AppState,
     token_auth::{
-        AdmittedToken, MountPrefixes, PathFilter, PolicyReader, SecretAccess, TokenLeases, TokenScope,
+        AdmittedToken, MountPrefixes, PolicyReader, ReadablePaths, SecretAccess, TokenLeases, TokenScope,
     },
 };
 use conclave_cluster::model::Action;
@@ -116,11 +116,7 @@ impl AdmittedToken for NativeToken {
     }
 
     fn mount_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
-        Box::pin(self.prefixes(Acl::mount_prefixes))
-    }
-
-    fn rule_prefixes(&self) -> BoxFuture<'_, Result<Box<MountPrefixes>, OperationError>> {
-        Box::pin(self.prefixes(Acl::rule_prefixes))
+        Box::pin(async move { Ok(prefixes(self.current_acl().await?, Acl::mount_prefixes)) })
     }
 
     fn retain_known<'a>(
@@ -130,7 +126,7 @@ impl AdmittedToken for NativeToken {
         Box::pin(self.retain_mounts(mounts, policies::knows_mount))
     }
 
-    fn readable_paths(&self) -> BoxFuture<'_, Result<Box<PathFilter>, OperationError>> {
+    fn readable_paths(&self) -> BoxFuture<'_, Result<ReadablePaths, OperationError>> {
         Box::pin(async move {
             let (app, granularity) = (&self.app, PreconditionGranularity::Namespaces);
             let acl = match &self.presented_token {
@@ -141,6 +137,11 @@ impl AdmittedToken for NativeToken {
                     acl.await?.0
                 }
             };
+            // No rule limits the secrets of a root token.
+            let has_rules = self
+                .leases()
+                .is_some_and(|leases| !leases.token.content.is_root());
+            let limiting_acl = has_rules.then(|| acl.clone());
             let is_readable = move |namespace: &NamespacePath, path: &str| {
                 let capabilities = acl.capabilities(namespace, path);
                 let has = |capability: &str| capabilities.contains(&capability);
@@ -148,7 +149,11 @@ impl AdmittedToken for NativeToken {
                 let has_sudo = has("sudo") || !path.starts_with("sys/auth/");
                 has("root") || has("read") && has_sudo && !acl.restricts_parameters(namespace, path)
             };
-            Ok(Box::new(is_readable) as Box<PathFilter>)
+            Ok(ReadablePaths {
+                is_readable: Arc::new(is_readable),
+                rule_prefixes: prefixes(limiting_acl.clone(), Acl::rule_prefixes),
+                mount_prefixes: prefixes(limiting_acl, Acl::mount_prefixes),
+            })
         })
     }
 
@@ -185,6 +190,14 @@ impl AdmittedToken for NativeToken {
     }
 }
 
+/// Without an ACL, the prefixes cover each whole namespace.
+fn prefixes(acl: Option<Arc<Acl>>, of_acl: fn(&Acl, &NamespacePath) -> Vec<String>) -> Box<MountPrefixes> {
+    Box::new(move |namespace: &NamespacePath| match &acl {
+        Some(acl) => of_acl(acl, namespace),
+        None => vec![String::new()],
+    })
+}
+
 impl NativeToken {
     async fn retain_mounts(
         &self,
@@ -209,17 +222,6 @@ impl NativeToken {
         let (acl, _) =
             policies::acl_for_token(app, namespace, &token.content, granularity, app.deadline()).await?;
         Ok(Some(acl))
-    }
-
-    async fn prefixes(
-        &self,
-        of_acl: fn(&Acl, &NamespacePath) -> Vec<String>,
-    ) -> Result<Box<MountPrefixes>, OperationError> {
-        let acl = self.current_acl().await?;
-        Ok(Box::new(move |namespace: &NamespacePath| match &acl {
-            Some(acl) => of_acl(acl, namespace),
-            None => vec![String::new()],
-        }))
     }
 
     async fn authorize_policy_request(

@@ -54,7 +54,7 @@ pub struct HistoryReader<'a> {
 }
 
 /// The conditions that need no decryption.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct HistorySelection {
     pub lanes: &'static [HistoryLane],
     /// State time, inclusive.
@@ -65,6 +65,7 @@ pub struct HistorySelection {
     pub object: Option<HistoryTag>,
     /// A secret's name key or, with [`NameHmac::NONE`] as its name, a store.
     pub name_key: Option<NameKey>,
+    pub rows: HistoryRows,
 }
 
 /// What to look up in the index.
@@ -211,23 +212,22 @@ impl HistoryReader<'_> {
         .boxed()
     }
 
-    /// Examines up to `records_max` records of `rows` after `cursor`. It leaves out the configuration events that `is_skipped` selects,
+    /// Examines up to `records_max` records after `cursor`. It leaves out the configuration events that `is_skipped` selects,
     /// without decrypting their authors or decoding their contents.
     pub fn read(
         &self,
-        selection: HistorySelection,
-        rows: HistoryRows,
+        selection: &HistorySelection,
         cursor: Option<HistoryCursor>,
         records_max: usize,
         is_skipped: Option<Arc<OutlineFilter>>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<HistoryStretch, OperationError>> {
-        let is_restricted = self.is_restricted;
+        let (selection, is_restricted) = (selection.clone(), self.is_restricted);
         let read = move |view: &StateView, keyring: &Keyring| {
             selection.read(
                 view,
                 keyring,
-                (&rows, cursor),
+                cursor,
                 records_max,
                 is_restricted,
                 is_skipped.as_deref(),
@@ -238,10 +238,10 @@ impl HistoryReader<'_> {
 
     pub fn gaps(
         &self,
-        selection: HistorySelection,
+        selection: &HistorySelection,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<HistoryGap>, OperationError>> {
-        let cluster = self.operations.cluster.clone();
+        let (cluster, selection) = (self.operations.cluster.clone(), selection.clone());
         let find = move |view: &StateView, _: &Keyring| gaps::find(&cluster, view, &selection);
         self.operations.read_audit(self.caller, deadline, find).boxed()
     }
@@ -252,7 +252,7 @@ impl HistorySelection {
         &self,
         view: &StateView,
         keyring: &Keyring,
-        (rows, cursor): (&HistoryRows, Option<HistoryCursor>),
+        cursor: Option<HistoryCursor>,
         records_max: usize,
         is_restricted: bool,
         is_skipped: Option<&OutlineFilter>,
@@ -269,7 +269,7 @@ impl HistorySelection {
             range.end = range.end.min(row);
         }
         let (mut stretch, mut last, mut lookup_result) = (HistoryStretch::default(), cursor, Ok(()));
-        rows.visit(view, range, &mut |row, mut records| {
+        self.rows.visit(view, range, &mut |row, mut records| {
             if let Some(cursor) = cursor.filter(|cursor| cursor.row == row) {
                 records.truncate(cursor.record);
             }
