@@ -44,6 +44,7 @@ const CHECKPOINT_AUDIT_ENTRIES: u64 = 100_000;
 
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
+    let is_new_cluster = is_new_cluster(&node).await;
     let mut leadership = node.leadership.subscribe();
     let mut clock_report = node.clock_report.subscribe();
     let mut founds = None;
@@ -52,7 +53,7 @@ pub(super) async fn run(node: Arc<Inner>) {
         let rules_known = clock_report.borrow().min_supported_version;
         let current_leadership = leadership.borrow_and_update().clone();
         let status = node.raft.status().borrow().clone();
-        founds = node.initial_retention_deadline(founds, &status);
+        founds = node.initial_retention_deadline(founds, &status, is_new_cluster);
         if current_leadership.is_leader() {
             tokio::select! {
                 biased;
@@ -72,11 +73,24 @@ pub(super) async fn run(node: Arc<Inner>) {
     }
 }
 
+/// Whether the cluster is new when this node first has a state. A busy cluster passes [`NEW_CLUSTER_INDEX`] within one
+/// [`CHECK_INTERVAL`], so this cannot wait for the periodic check.
+async fn is_new_cluster(node: &Inner) -> bool {
+    let mut status = node.raft.status();
+    let first_status = status.wait_for(|status| status.applied_index.is_some()).await;
+    first_status.is_ok_and(|status| status.applied_index < Some(NEW_CLUSTER_INDEX))
+}
+
 impl Inner {
     /// The deadline until which this node, as a founder, applies its configured audit retention; `None` while
     /// that is unknown. The period starts once the state machine version supports the settings, even if the
     /// cluster is no longer new by then.
-    fn initial_retention_deadline(&self, before: Option<Instant>, status: &RaftStatus) -> Option<Instant> {
+    fn initial_retention_deadline(
+        &self,
+        before: Option<Instant>,
+        status: &RaftStatus,
+        is_new_cluster: bool,
+    ) -> Option<Instant> {
         let now = Instant::now();
         if before.is_some_and(|until| until <= now) {
             return before;
@@ -88,7 +102,7 @@ impl Inner {
         if unset.is_empty() {
             return Some(now);
         }
-        if before.is_none() && (joined_ms > 0 || status.applied_index >= Some(NEW_CLUSTER_INDEX)) {
+        if before.is_none() && (joined_ms > 0 || !is_new_cluster) {
             tracing::warn!(
                 "the configured audit retention applies only to a new cluster and is ignored; change it \
                  with `conclave audit limit`"

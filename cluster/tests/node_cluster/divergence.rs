@@ -157,7 +157,10 @@ async fn put_until_adopted(cluster: &TestCluster, number: usize, is_wanted: fn(F
         let response = node
             .propose(put(name_key_of(puts % 50), b"value"), deadline)
             .await;
-        response.expect("the file is adopted in time");
+        if let Err(error) = response {
+            let retention = node.view().meta().retention;
+            panic!("no such file is adopted after {puts} puts, with {retention:?}: {error}");
+        }
     }
 }
 

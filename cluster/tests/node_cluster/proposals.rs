@@ -8,6 +8,7 @@ use conclave_cluster::{
     audit::AuditFilter,
     command::{Command, Operation, Outcome, Step, StepRejection},
     node::ProposeError,
+    state::Meta,
 };
 use futures::future::join_all;
 use std::{collections::BTreeSet, time::Duration};
@@ -68,6 +69,25 @@ async fn audit_entries_name_the_proposing_node() {
     }
     proposers.dedup();
     assert_eq!(proposers.len(), 3, "{proposers:?}");
+}
+
+/// Without syncs, these entries can be applied before the leader's maintenance has run twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_is_busy_from_its_start_gets_its_configured_retention() {
+    let cluster = TestCluster::start_with(3, |options| options.sync = false).await;
+    let leader = cluster.leader().await;
+    let writers = cluster.running().map(|(_, node)| async move {
+        while node.view().applied_index() < Some(1_100) {
+            let proposal = put(name_key_of(1), b"value");
+            node.propose(proposal, test_deadline()).await.unwrap();
+        }
+    });
+    join_all(writers).await;
+    let limit_bytes = cluster.options[leader].audit_retention.limit_bytes;
+    assert_ne!(limit_bytes, Meta::default().retention.limit_bytes);
+    cluster
+        .status(leader, |status| status.audit_limit_bytes == limit_bytes)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
