@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, Repetition};
 use bytes::Bytes;
-use conclave_proto::messages::{Base64Value, ImportSecret, SecretImported};
+use conclave_proto::messages::{Base64Value, ImportResponse, ImportSecret, SecretImported};
 use conclave_types::plaintext;
 use reqwest::Method;
 
@@ -14,6 +14,15 @@ impl Client {
         &self,
         secret: &ImportSecret<Base64Value>,
     ) -> Result<SecretImported, ClientError> {
+        Ok(self.send_import(secret).await?.imported)
+    }
+
+    /// Like [`Self::import_secret`], with the complete response. Internal.
+    #[doc(hidden)]
+    pub async fn send_import(
+        &self,
+        secret: &ImportSecret<Base64Value>,
+    ) -> Result<ImportResponse, ClientError> {
         let body = Bytes::from_owner(plaintext::json(secret));
         self.exchange(Method::POST, "secrets/import", body, Repetition::Harmless)
             .await

@@ -5,6 +5,7 @@ use crate::{apis::vault_reference::server::RealServer, commands::bridges::server
 use conclave_testkit::{
     Identity, TestCluster,
     programs::{outcome, stdout_text},
+    scaleway::{Scaleway, id},
     setec::send,
     vault::Vault,
 };
@@ -974,4 +975,67 @@ async fn the_import_of_one_mount_names_destroyed_versions_that_can_be_undeleted(
         );
         assert!(!printed.contains("versions=1"), "{printed}");
     }
+}
+
+#[tokio::test]
+async fn a_restore_at_the_source_is_reported_and_enables_no_version_that_a_user_disabled() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let (scaleway, administrator) = (Scaleway::full(&new).await, new.administrator());
+    let import = async |more: &[&str]| {
+        run(
+            &new,
+            &administrator,
+            &old.api(0),
+            source.token(),
+            Some(&old),
+            more,
+        )
+        .await
+    };
+    let (names, first) = (["disabled", "undeleted", "untouched"], json!({"versions": [1]}));
+    let change_source = async |verb: &str| {
+        for name in names {
+            let path = format!("secret/{verb}/{name}");
+            source.post(&path, first.clone()).await.expect(204);
+        }
+    };
+    for name in names {
+        source.put(name, json!({"a": "b"})).await;
+    }
+    let output = import(&[]).await;
+    assert!(output.status.success(), "{output:?}");
+    for name in ["disabled", "undeleted"] {
+        let path = format!("secrets?project_id={}&name={name}", scaleway.project_id);
+        let listing = scaleway.get(&path).await.expect(200).json();
+        let path = format!("secrets/{}/versions/1/disable", id(&listing["secrets"][0]));
+        scaleway.post(&path, json!({})).await.expect(200);
+    }
+    change_source("delete").await;
+    let output = import(&[]).await;
+    assert!(output.status.success(), "{output:?}");
+    // This leaves the version disabled.
+    destination
+        .post("secret/undelete/undeleted", first.clone())
+        .await
+        .expect(204);
+
+    change_source("undelete").await;
+    let plan = import(&["--dry-run"]).await;
+    assert!(
+        stdout_text(&plan).contains("restored, as at the source: version 1"),
+        "{plan:?}"
+    );
+    let output = import(&["--json"]).await;
+    assert_eq!(output.status.code(), Some(5), "{output:?}");
+    for name in ["disabled", "undeleted"] {
+        assert_eq!(outcome(&output, name)["outcome"], "differs", "{name}");
+        destination
+            .get(&format!("secret/data/{name}?version=1"))
+            .await
+            .expect(404);
+    }
+    assert_eq!(outcome(&output, "untouched")["restored"], json!([1]));
+    destination.get("secret/data/untouched").await.expect(200);
 }

@@ -11,7 +11,8 @@ use conclave_audit::Subject;
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::model::{Action, SecretSettings, Version};
 use conclave_proto::messages::{
-    ErrorCode, ErrorDetail, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
+    ErrorCode, ErrorDetail, ImportMetadata, ImportResponse, ImportSecret, ImportVersion, SecretImported,
+    SourceVersionState,
 };
 use conclave_service::{
     mounts::{KvMountPath, MountUnchanged},
@@ -46,14 +47,14 @@ pub(super) struct BatchResponse {
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum ItemResult {
-    Imported(SecretImported),
+    Imported(ImportResponse),
     Error(ErrorDetail),
 }
 
 const BATCH_SECRETS_MAX: usize = 128;
 const CONCURRENT_IMPORTS_MAX: usize = 32;
 
-pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, NativeError> {
+pub(super) async fn import_secret(call: Call) -> Result<Json<ImportResponse>, NativeError> {
     import(&call, call.parse_body()?).await.map(Json)
 }
 
@@ -90,13 +91,13 @@ pub(super) async fn import_batch(call: Call) -> Result<Json<BatchResponse>, Nati
 }
 
 /// Each item counts as a request towards the caller's limits. The first one was admitted with the batch.
-async fn import_item(call: &Call, position: usize, item: &RawValue) -> Result<SecretImported, NativeError> {
+async fn import_item(call: &Call, position: usize, item: &RawValue) -> Result<ImportResponse, NativeError> {
     let admit = || call.app.operations.admit(&call.caller, Action::CreateVersion);
     let _permit = (position > 0).then(admit).transpose()?;
     import(call, parse_message(item.get().as_bytes())?).await
 }
 
-async fn import(call: &Call, request: ImportSecret<&RawValue>) -> Result<SecretImported, NativeError> {
+async fn import(call: &Call, request: ImportSecret<&RawValue>) -> Result<ImportResponse, NativeError> {
     let app = &call.app;
     if let Some((key, _)) = request
         .about
@@ -125,14 +126,16 @@ async fn import(call: &Call, request: ImportSecret<&RawValue>) -> Result<SecretI
     let progress = authorize_and_import(call, &caller, &store.secret(name), &secret, request.dry_run).await;
     let progress = progress.map_err(|error| error.on_secret(&request.secret))?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
-    Ok(SecretImported {
+    let imported = SecretImported {
         made: numbers(progress.made),
         changed: progress.is_changed,
         missing: numbers(progress.missing),
         unsure: numbers(progress.unsure),
         only_numbers: numbers(progress.only_numbers),
         differences: progress.differences,
-    })
+    };
+    let restored = numbers(progress.restored);
+    Ok(ImportResponse { imported, restored })
 }
 
 /// A token needs `read` only if the import compares a value with a stored one.

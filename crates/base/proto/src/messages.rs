@@ -67,7 +67,8 @@ mod versions;
 pub use conclave_audit_retention::ExpiryAction;
 pub use devices::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices};
 pub use import::{
-    Base64Value, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState, UNDELETING,
+    Base64Value, ImportMetadata, ImportResponse, ImportSecret, ImportVersion, SecretImported,
+    SourceVersionState, UNDELETING,
 };
 pub use standbys::{Standby, Standbys};
 pub use versions::{ClusterVersions, MemberVersion};

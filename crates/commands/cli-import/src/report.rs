@@ -75,7 +75,7 @@ fn row(import_result: &ImportResult) -> [String; 3] {
         [] => "-".to_owned(),
         versions => join_numbers(versions),
     };
-    let outcome = match import_result.only_numbers.as_slice() {
+    let mut outcome = match import_result.only_numbers.as_slice() {
         [] => outcome_text(&import_result.outcome),
         numbers => format!(
             "{}; deleted or disabled there, so without its value: version {}",
@@ -83,6 +83,10 @@ fn row(import_result: &ImportResult) -> [String; 3] {
             join_numbers(numbers)
         ),
     };
+    if !import_result.restored.is_empty() {
+        let numbers = join_numbers(&import_result.restored);
+        outcome += &format!("; restored, as at the source: version {numbers}");
+    }
     [name, versions, outcome]
 }
 
@@ -150,7 +154,8 @@ impl Report {
                 .or_default() += 1;
         }
         let is_plain = matches!(import_result.outcome, Outcome::Copied | Outcome::Alike)
-            && import_result.only_numbers.is_empty();
+            && import_result.only_numbers.is_empty()
+            && import_result.restored.is_empty();
         let rows = if is_plain {
             &mut self.plain_rows
         } else {

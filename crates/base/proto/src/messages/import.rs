@@ -132,6 +132,17 @@ pub struct SecretImported {
     pub differences: Vec<String>,
 }
 
+/// [`SecretImported`] with the response's newer fields, which that released type cannot gain. Internal.
+#[doc(hidden)]
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ImportResponse {
+    #[serde(flatten)]
+    pub imported: SecretImported,
+    /// The versions that became readable again, because they are at the source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restored: Vec<u32>,
+}
+
 /// A value that is serialized as base64.
 pub struct Base64Value(pub Plaintext);
 

@@ -21,6 +21,9 @@ use conclave_client::ClientError;
 use conclave_proto::import_blocks::BIND_PASSWORD;
 use serde_json::{Value, json};
 
+const CLIENT_CERTIFICATE_NOTE: &str = "Vault does not show whether it has a TLS client certificate. If the directory \
+    requires one, supply client_tls_cert and client_tls_key with --credentials.";
+
 /// The plan for one mount.
 pub(super) struct MappedMount<'a> {
     path: String,
@@ -219,11 +222,8 @@ impl<'a> NamespaceCopy<'a> {
         let is_created = config.decision == Decision::Create;
         // The names of mappings are stored in the case that the configuration asks for.
         let is_case_sensitive = |config: &Fields| is_set(config, "case_sensitive_names");
-        let changes_case = is_case_sensitive(&config.source_fields)
-            != object
-                .get(&self.destination)
-                .as_ref()
-                .is_some_and(is_case_sensitive);
+        let stored = object.get(&self.destination).unwrap_or_default();
+        let changes_case = is_case_sensitive(&config.source_fields) != is_case_sensitive(&stored);
         if config.decision.writes() && (mount.is_new || changes_case) {
             let outcome = self.apply(&[staged_copy(&config)]).await?.remove(0);
             if !matches!(outcome.status, Status::Created | Status::Updated) {
@@ -233,11 +233,7 @@ impl<'a> NamespaceCopy<'a> {
             }
             config.decision = Decision::Update;
         }
-        let mappings: Vec<Object> = mount
-            .mappings
-            .iter()
-            .map(|change| change.object.clone())
-            .collect();
+        let mappings = Vec::from_iter(mount.mappings.iter().map(|change| change.object.clone()));
         self.apply_and_report(mount.mappings).await?;
         let obstacle = mappings.iter().find_map(|mapping| self.obstacle(mapping));
         if let Some((status, reason)) = obstacle.clone().filter(|_| config.decision.writes()) {
@@ -254,6 +250,13 @@ impl<'a> NamespaceCopy<'a> {
             Status::Created | Status::Updated | Status::Unchanged
         );
         self.finish_role(outcome);
+        let url = config.source_fields.get("url").and_then(Value::as_str);
+        let has_tls =
+            url.is_some_and(|url| url.contains("ldaps:")) || is_set(&config.source_fields, "starttls");
+        if is_created && has_tls && !config.credentials.contains_key("client_tls_key") {
+            self.report
+                .note(format!("{}: {CLIENT_CERTIFICATE_NOTE}", self.label(&object)));
+        }
         if mount.asks_for_password && has_moved && obstacle.is_none() {
             let networks = object
                 .get(&self.source)

@@ -379,6 +379,6 @@ fn digest(secret: &SecretState) -> String {
     hex::encode(&Sha256::digest(format!("{} {}", list(&versions), secret.settings))[..16])
 }
 
-fn list(versions: &BTreeSet<u32>) -> String {
-    Vec::from_iter(versions.iter().map(u32::to_string)).join(", ")
+pub(super) fn list<'v>(versions: impl IntoIterator<Item = &'v u32>) -> String {
+    Vec::from_iter(versions.into_iter().map(u32::to_string)).join(", ")
 }

@@ -1,6 +1,6 @@
 //! Copies the secrets of each KV mount, and has their values compared.
 
-use super::{namespace::NamespaceCopy, options::Choice};
+use super::{namespace::NamespaceCopy, options::Choice, overwritten_secrets::list};
 use crate::{
     compare::{
         read_back::{READ_ROUTE, ReadBack},
@@ -44,6 +44,7 @@ pub(super) struct Listing {
 
 const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source have no value in Conclave, and a later \
     import cannot add it. To copy those values, use --undelete on the first import.";
+const RESTORED: &str = "restored, as at the source: version";
 const CONFLICT_NOTE: &str = "For a secret in conflict, --overwrite PATH takes the source's current value and metadata, and \
     recoverably deletes the versions that differ; KV v1 retains no earlier value. --keep PATH leaves it as it is in Conclave.";
 
@@ -290,6 +291,7 @@ impl NamespaceCopy<'_> {
             name,
             outcome,
             only_numbers,
+            restored,
             is_new,
             ..
         } = import_result;
@@ -300,7 +302,7 @@ impl NamespaceCopy<'_> {
         if !only_numbers.is_empty() {
             self.report.note(DELETED_VALUES_NOTE);
             if self.run.options.open_undelete_log.is_some() {
-                let versions = Vec::from_iter(only_numbers.iter().map(u32::to_string)).join(", ");
+                let versions = list(&only_numbers);
                 let label = format!("{} (version {versions})", self.secret_path(mount, &name));
                 let detail = "Conclave has the number without the value, which --undelete cannot add";
                 self.report
@@ -309,7 +311,8 @@ impl NamespaceCopy<'_> {
         }
         let (status, detail) = match outcome {
             Outcome::Copied if is_new => (Status::Created, String::new()),
-            Outcome::Copied => (Status::Updated, String::new()),
+            Outcome::Copied if restored.is_empty() => (Status::Updated, String::new()),
+            Outcome::Copied => (Status::Updated, format!("{RESTORED} {}", list(&restored))),
             Outcome::Alike => (Status::Unchanged, String::new()),
             Outcome::Unfinished => (Status::Unfinished, String::new()),
             Outcome::Refused(reason) => (Status::Rejected, reason),

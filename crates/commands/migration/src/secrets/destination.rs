@@ -13,7 +13,7 @@ use super::{
 };
 use conclave_client::{Client, ClientError, KeyedClient};
 use conclave_proto::messages::{
-    Base64Value, ImportSecret, ImportVersion, SecretImported, SourceVersionState, UNDELETING,
+    Base64Value, ImportResponse, ImportSecret, ImportVersion, SecretImported, SourceVersionState, UNDELETING,
 };
 use conclave_types::plaintext::Plaintext;
 use serde::Deserialize;
@@ -72,6 +72,7 @@ struct SecretCopy<'d> {
     secret: ImportSecret<Base64Value>,
     created_versions: Vec<u32>,
     only_numbers: Vec<u32>,
+    restored: Vec<u32>,
     /// The versions that the cluster lacked in its last response.
     missing: Vec<u32>,
     is_changed: bool,
@@ -134,16 +135,14 @@ impl Destination {
         Ok(true)
     }
 
-    async fn import_secret(&self, secret: &ImportSecret<Base64Value>) -> Result<SecretImported, ClientError> {
+    async fn import_secret(&self, secret: &ImportSecret<Base64Value>) -> Result<ImportResponse, ClientError> {
         #[derive(Deserialize)]
         struct ItemResult {
-            imported: SecretImported,
+            imported: ImportResponse,
         }
         // Large values are not encoded only to be rejected by the batcher.
-        let values = secret
-            .versions
-            .iter()
-            .filter_map(|version| version.value.as_ref());
+        let versions = secret.versions.iter();
+        let values = versions.filter_map(|version| version.value.as_ref());
         if let Some(batcher) = &self.batcher
             && values.map(|value| value.0.len()).sum::<usize>() <= ITEM_BYTES_MAX
             && let Some(json) = batcher.send(secret).await?
@@ -151,7 +150,7 @@ impl Destination {
         {
             return Ok(imported);
         }
-        self.client.import_secret(secret).await
+        self.client.send_import(secret).await
     }
 
     /// `prefix` starts the reason.
@@ -187,6 +186,7 @@ impl Destination {
             },
             created_versions: Vec::new(),
             only_numbers: Vec::new(),
+            restored: Vec::new(),
             missing: Vec::new(),
             is_changed: false,
             is_answered: false,
@@ -216,6 +216,7 @@ impl Destination {
             kind: None,
             versions: secret_copy.created_versions,
             only_numbers: secret_copy.only_numbers,
+            restored: secret_copy.restored,
             is_new: secret_copy.is_new,
             left_undeleted: secret_copy.left_undeleted,
             outcome,
@@ -256,14 +257,9 @@ impl SecretCopy<'_> {
                 }
                 self.read_values(&needed_versions, read).await?;
             }
-            let SecretImported {
-                made,
-                changed,
-                missing,
-                mut unsure,
-                only_numbers,
-                differences,
-            } = self.send().await?;
+            let response = self.send().await?;
+            let (missing, mut unsure, differences) =
+                (response.missing, response.unsure, response.differences);
             let marked_position = unsure.iter().position(|number| missing.contains(number));
             let marked_version = marked_position.map(|position| unsure.remove(position));
             if !differences.is_empty() {
@@ -277,9 +273,9 @@ impl SecretCopy<'_> {
             if marked_version.is_some() {
                 self.to.marks_undeletions.store(true, Ordering::Relaxed);
             }
-            self.created_versions.extend(made);
-            self.is_changed |= changed;
-            self.only_numbers = only_numbers;
+            self.created_versions.extend(response.made);
+            self.is_changed |= response.changed;
+            self.only_numbers = response.only_numbers;
             needed_versions = unsure;
             if self.to.is_dry_run {
                 // In a dry run, the cluster does not remember which versions it has compared.
@@ -395,11 +391,7 @@ impl SecretCopy<'_> {
     /// Records whether the secret was new to the cluster.
     fn record_whether_new(&mut self, response: &SecretImported) {
         let new = response.made.len() + response.missing.len();
-        let is_unversioned = self
-            .secret
-            .versions
-            .iter()
-            .any(|version| version.version.is_none());
+        let is_unversioned = matches!(self.secret.versions[..], [ImportVersion { version: None, .. }]);
         self.is_new = new == self.secret.versions.len() && (!is_unversioned || response.made == [1]);
         if new > 0 && new == self.secret.versions.len() {
             self.to.new_in_a_row.fetch_add(1, Ordering::Relaxed);
@@ -410,11 +402,8 @@ impl SecretCopy<'_> {
 
     /// Sends the secret with the values that have been read so far, and announces the next version to undelete.
     async fn send(&mut self) -> Result<SecretImported, CopyError> {
-        let sent_versions = self
-            .secret
-            .versions
-            .iter()
-            .filter(|version| version.value.is_some());
+        let versions = self.secret.versions.iter();
+        let sent_versions = versions.filter(|version| version.value.is_some());
         let numbers: Vec<u32> = sent_versions.filter_map(|version| version.version).collect();
         let (announced_version, mut description) = (self.next_to_recover(), UNDELETING.to_owned());
         self.swap_description(announced_version, &mut description);
@@ -427,7 +416,7 @@ impl SecretCopy<'_> {
             }
         }
         let is_first = !self.is_answered;
-        let response = response.map_err(|error| match cluster_error(error) {
+        let ImportResponse { imported, restored } = response.map_err(|error| match cluster_error(error) {
             // The first request may also be rejected for the secret's metadata, so only later ones blame the
             // version.
             CopyError::Secret(Outcome::Refused(reason))
@@ -441,11 +430,14 @@ impl SecretCopy<'_> {
             halt => halt,
         })?;
         self.announced_version = announced_version;
+        // Each response of a dry run describes the complete import.
+        self.restored.retain(|_| !self.to.is_dry_run);
+        self.restored.extend(restored);
         if is_first {
-            self.record_whether_new(&response);
+            self.record_whether_new(&imported);
             self.is_answered = true;
         }
-        Ok(response)
+        Ok(imported)
     }
 
     fn swap_description(&mut self, number: Option<u32>, description: &mut String) {

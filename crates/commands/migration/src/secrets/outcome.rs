@@ -32,6 +32,9 @@ pub struct ImportResult {
     /// The versions that were copied without a value, because it cannot be read at the source.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub only_numbers: Vec<u32>,
+    /// The versions that became readable again, because they are at the source.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restored: Vec<u32>,
     /// The versions that are destroyed at the source and that the destination had before, possibly with their values.
     #[serde(skip)]
     pub destroyed_at_source: Vec<u32>,
@@ -53,6 +56,7 @@ impl ImportResult {
             kind: Some(kind),
             versions: Vec::new(),
             only_numbers: Vec::new(),
+            restored: Vec::new(),
             destroyed_at_source: Vec::new(),
             is_new: false,
             left_undeleted: None,

@@ -129,6 +129,10 @@ async fn no_change_on_either_server_is_skipped() {
         assert_eq!(report.status(&format!("kv/{name}")), "conflict", "{name}");
     }
     assert_eq!(report.status("kv/destroyed (version 1)"), "deleted_at_source");
+    assert_eq!(
+        report.entry("objects", "kv/undeleted")["detail"],
+        "restored, as at the source: version 1"
+    );
     // `untouched`, `described` and `undeleted` have the readable versions that the first run compared.
     assert_eq!(counts(&report), (5, 3));
     assert_eq!(
@@ -518,6 +522,25 @@ async fn undelete_reports_the_values_that_it_cannot_add() {
     let directory = servers.cluster.path().join("journal").display().to_string();
     let report = servers.import(&["--undelete", &directory], 0).await;
     assert_eq!(report.status("kv/a (version 1)"), "not_copied");
+}
+
+#[tokio::test]
+async fn a_new_ldap_mount_with_tls_has_a_note_on_its_client_certificate() {
+    let Some(servers) = Servers::start().await else {
+        return;
+    };
+    let vault = &servers.vault.root;
+    for scheme in ["ldap", "ldaps"] {
+        vault
+            .write(&format!("sys/auth/{scheme}"), json!({"type": "ldap"}))
+            .await;
+        let config = json!({"url": format!("{scheme}://directory.invalid"), "userdn": "dc=example"});
+        vault.write(&format!("auth/{scheme}/config"), config).await;
+    }
+    for count in [1, 0] {
+        let notes = servers.import(&[], 0).await.json["notes"].to_string();
+        assert_eq!(notes.matches("client_tls_cert").count(), count, "{notes}");
+    }
 }
 
 #[tokio::test]

@@ -208,10 +208,11 @@ impl Comparison {
             && local_version.state == EXPIRED
             && local_version.metadata.changed_ms == 0
             && source.expires_ms.is_none_or(|expires_ms| expires_ms > now_ms);
-        let is_restored = is_renewed || local_version.metadata.hidden_there && is_hidden(local_version.state);
+        let follows_source = local_version.metadata.hidden_there && !is_hidden_by_user(local_version.state);
+        let is_restored = is_renewed || follows_source && is_hidden(local_version.state);
         if is_copy && !is_restored && local_version.expires_ms != source.expires_ms {
             self.add_conflict(format!("version {number} has a different expiry time here"));
-        } else if is_copy && (is_renewed || local_version.metadata.hidden_there) {
+        } else if is_copy && (is_renewed || follows_source) {
             self.state_changes.push((number, VersionChange::Enable));
         } else if is_hidden(local_version.state) && !has_ended {
             self.add_conflict(format!(
@@ -436,6 +437,16 @@ fn is_hidden(state: VersionState) -> bool {
     state != VersionState::Enabled
 }
 
+/// Whether a user may have hidden the version, whatever its mark says. An import deletes without a time limit, and
+/// deletes a disabled version whoever disabled it.
+fn is_hidden_by_user(state: VersionState) -> bool {
+    match state {
+        VersionState::DeletedDisabled { .. } => true,
+        VersionState::Deleted { until_ms } => until_ms.is_some_and(|until_ms| until_ms < u64::MAX),
+        VersionState::Enabled | VersionState::Disabled | VersionState::Destroyed => false,
+    }
+}
+
 /// The reversible change that makes a local version as unreadable as it is at the source.
 fn change_to_hide(source_state: ImportedState, local_state: VersionState) -> Option<VersionChange> {
     match (source_state, local_state) {
@@ -577,6 +588,27 @@ mod tests {
         assert_eq!(compared.state_changes, [(number(3), VersionChange::Enable)]);
         assert_eq!(compared.new_active, Some(number(3)));
         assert_eq!(compared.differences, Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_marked_version_that_a_user_hid_is_not_restored() {
+        let source = source_secret(1, &[(1, Enabled, None)]);
+        let until_ms = Some(u64::MAX);
+        for (state, is_restored) in [
+            (USER_DELETED_STATE, true),
+            (VersionState::DeletedDisabled { until_ms }, false),
+            (VersionState::Deleted { until_ms: Some(20) }, false),
+        ] {
+            let mut local = local_secret(1, &[(1, state, "at 1", 1)]);
+            local.versions.get_mut(&number(1)).unwrap().metadata.hidden_there = true;
+            let comparison = compare(&source, Some(&local));
+            assert_eq!(comparison.differences.is_empty(), is_restored, "{comparison:?}");
+            assert_eq!(
+                comparison.state_changes.len(),
+                usize::from(is_restored),
+                "{state:?}"
+            );
+        }
     }
 
     /// Compares a version 2 that is readable at the source with a copy whose expiry, at time 5, has passed.

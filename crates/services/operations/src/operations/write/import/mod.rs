@@ -112,6 +112,8 @@ pub struct ImportProgress {
     pub unsure: Vec<Version>,
     /// Versions of which only the number was imported, because they are unreadable at the source.
     pub only_numbers: Vec<Version>,
+    /// Versions that became readable again, because they are at the source.
+    pub restored: Vec<Version>,
     /// The conflicts, as messages that contain no value. If there are any, nothing was changed.
     pub differences: Vec<String>,
 }
@@ -251,6 +253,7 @@ impl Operations {
         let announcement = UndeletionMark::announced(source, &comparison.missing);
         let (marked_version, mark) = announcement.filter(|_| may_mark).unzip();
         let plan = ImportPlan::new(source, secret.as_ref(), &comparison, mark);
+        let restored = plan.restored_versions(is_trial);
         if is_trial || !comparison.differences.is_empty() || plan.is_empty() {
             let is_changed = is_trial && plan.would_change();
             // Comparing values allows guessing them, so the audit entry shows it.
@@ -268,6 +271,7 @@ impl Operations {
             }
             let mut progress = ImportProgress {
                 is_changed,
+                restored,
                 ..comparison.into()
             };
             progress.unsure.extend(marked_version);
@@ -295,6 +299,7 @@ impl Operations {
             unsure,
             differences: Vec::new(),
             only_numbers,
+            restored,
             is_changed,
             made: new_versions,
         }))

@@ -14,7 +14,7 @@ use crate::operations::{
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::{
     command::{Activation, Create, NumberChoice, Operation, Put, SameValue, Step, VersionChange, VersionRef},
-    model::{Action, NameKey, NumberRanges, SecretId, SecretSettings, Version},
+    model::{Action, NameKey, NumberRanges, SecretId, SecretSettings, Version, VersionState},
 };
 use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes};
 
@@ -150,6 +150,21 @@ impl<'a> ImportPlan<'a> {
             NumberChoice::Next => None,
         });
         numbers.collect()
+    }
+
+    /// The unreadable versions that this command restores, or in a dry run the complete import.
+    pub(super) fn restored_versions(&self, is_trial: bool) -> Vec<Version> {
+        let Some(local) = self.local.filter(|_| self.comparison.differences.is_empty()) else {
+            return Vec::new();
+        };
+        let state_changes = match is_trial {
+            true => self.comparison.state_changes.as_slice(),
+            false => self.state_changes,
+        };
+        let restored = state_changes.iter().filter(|(number, change)| {
+            *change == VersionChange::Enable && local.versions[number].state != VersionState::Enabled
+        });
+        restored.map(|(number, _)| *number).collect()
     }
 
     pub(super) fn steps(
@@ -322,8 +337,8 @@ impl<'a> ImportPlan<'a> {
         Ok([put_step].into_iter().chain(expiry_step).collect())
     }
 
-    /// Builds the step that marks a version as imported, records whether it is readable at the source and, if
-    /// so, copies its description.
+    /// Builds the step that marks a version as imported, records whether an import has hidden it, and copies
+    /// its description if it is readable at the source.
     fn mark_imported_step(
         &self,
         call: &Call<'_>,
@@ -340,9 +355,12 @@ impl<'a> ImportPlan<'a> {
         let mut metadata = local_version.metadata.clone();
         let source_version = &source_versions[&number];
         metadata.imported.clone_from(&source_version.written);
-        metadata.hidden_there = source_version.state != ImportedState::Enabled;
-        if !metadata.hidden_there {
+        if source_version.state == ImportedState::Enabled {
+            metadata.hidden_there = false;
             metadata.description.clone_from(&source_version.description);
+        } else if local_version.state == VersionState::Enabled {
+            // The mark lets a later import enable the version, so one that a user disabled must not get it.
+            metadata.hidden_there = true;
         }
         let operation = Operation::ConfigureVersion {
             at: by_name_key(name_key),
