@@ -2,7 +2,14 @@
 
 use super::format_character::needless_format_character;
 use serde::{Deserialize, Serialize};
-use std::{borrow::Borrow, fmt, ops::Deref, sync::Arc};
+use std::{
+    borrow::Borrow,
+    cmp::Ordering,
+    fmt,
+    hash::{Hash, Hasher},
+    ops::Deref,
+    sync::Arc,
+};
 
 /// Why a name is invalid. The message never quotes the name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -41,7 +48,7 @@ pub struct SecretName(Arc<str>);
 pub struct StoreName(String);
 
 /// A namespace's path: non-empty segments joined by `/`. The root is the empty path.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct NamespacePath(String);
 
@@ -125,6 +132,35 @@ impl NamespacePath {
     /// The path.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+/// Ordered by its bytes. The root is compared without `memcmp`: an empty `String` has a dangling pointer, with which glibc's
+/// AVX-512 version is a hundred times slower.
+impl Ord for NamespacePath {
+    fn cmp(&self, other: &Self) -> Ordering {
+        if self.0.is_empty() || other.0.is_empty() {
+            return self.0.len().cmp(&other.0.len());
+        }
+        self.0.cmp(&other.0)
+    }
+}
+
+impl PartialOrd for NamespacePath {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for NamespacePath {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.len() == other.0.len() && self.cmp(other).is_eq()
+    }
+}
+
+impl Hash for NamespacePath {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
     }
 }
 
@@ -334,6 +370,17 @@ mod tests {
         assert!(NamespacePath::new("team/app").is_ok());
         for path in ["/", "/a", "a/", "a//b"] {
             assert_eq!(NamespacePath::new(path), Err(NameError::EmptyPart));
+        }
+    }
+
+    #[test]
+    fn namespaces_compare_as_their_paths_do() {
+        let namespaces = ["", "a", "a/b", "b"].map(|path| NamespacePath::new(path).unwrap());
+        for a in &namespaces {
+            for b in &namespaces {
+                assert_eq!(a.cmp(b), a.as_str().cmp(b.as_str()));
+                assert_eq!(a == b, a.as_str() == b.as_str());
+            }
         }
     }
 
