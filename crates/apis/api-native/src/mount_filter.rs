@@ -13,7 +13,10 @@ use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace},
     operations::OperationError,
 };
-use conclave_types::{grants::Grants, name::StorePath};
+use conclave_types::{
+    grants::Grants,
+    name::{StoreName, StorePath},
+};
 use hyper::Uri;
 use std::sync::Arc;
 
@@ -175,6 +178,33 @@ fn paths_in(namespace: &Namespace, prefixes: Option<&MountPrefixes>) -> Vec<Stri
     }
 }
 
+/// The first `limit` KV mounts of these namespaces that a token's `prefixes` reach.
+pub(super) async fn first_kv_mounts(
+    call: &Call,
+    namespaces: &[Namespace],
+    prefixes: Option<&MountPrefixes>,
+    limit: usize,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let (app, deadline) = (&call.app, call.app.deadline());
+    let mut mounts = Vec::new();
+    for namespace in namespaces {
+        let remaining = limit - mounts.len();
+        if remaining == 0 {
+            break;
+        }
+        let paths = paths_in(namespace, prefixes);
+        let search = app
+            .mounts
+            .first_overlapping(namespace, paths, is_kv, remaining, deadline);
+        mounts.extend(search.await?);
+    }
+    Ok(mounts)
+}
+
+pub(super) fn is_kv(mount: &LocatedMount) -> bool {
+    mount.mount.engine.is_readable()
+}
+
 /// The first [`FIRST_MOUNTS`] mounts of a namespace that a token's `prefixes` reach.
 async fn first_mounts(
     call: &Call,
@@ -209,7 +239,7 @@ async fn of_type(
 
 /// The accessor of the mount that has this store, if any does.
 pub(super) fn accessor_of(store: &StorePath) -> &str {
-    if *store == StorePath::setec() {
+    if store.namespace.as_str().is_empty() && store.store.as_str() == StoreName::SETEC {
         DEFAULT_ACCESSOR
     } else {
         store.store.as_str()

@@ -1,7 +1,7 @@
 //! Handlers that stream audit entries and secret changes as server-sent events. The service layer authorizes
 //! a stream and audits its opening and closing.
 
-use super::{audit::invalid_field, call::Call, errors::NativeError};
+use super::{audit::invalid_field, call::Call, errors::NativeError, mount_filter::first_kv_mounts};
 use conclave_api::{ApiResponse, retry};
 use conclave_audit_search::Selector;
 use conclave_proto::{
@@ -156,14 +156,7 @@ async fn token_stores(
     let mut namespaces = app.mounts.namespaces(&root, deadline).await?;
     namespaces.push(root);
     let prefixes = token.mount_prefixes().await?;
-    let mut mounts = Vec::new();
-    for namespace in &namespaces {
-        let candidates = app
-            .mounts
-            .overlapping(namespace, prefixes(&namespace.path), deadline);
-        mounts.extend(candidates.await?);
-    }
-    mounts.retain(|located_mount| located_mount.mount.engine.is_readable());
+    let mut mounts = first_kv_mounts(call, &namespaces, Some(&*prefixes), usize::MAX).await?;
     token.retain_usable(&mut mounts).await?;
     Ok(mounts.iter().map(|mount| mount.store()).collect())
 }

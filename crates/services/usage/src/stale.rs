@@ -9,7 +9,7 @@ use conclave_cluster::{
 use conclave_seal::DecryptError;
 use conclave_types::name::{FullName, StorePath};
 use jiff::{Span, SpanRelativeTo};
-use std::{collections::HashSet, io};
+use std::{collections::BTreeSet, io};
 
 /// The key in a secret's custom metadata that says how often it must get a new value. APIs without custom metadata
 /// set it as the tag `rotate_every=DURATION`.
@@ -40,7 +40,7 @@ impl StaleCriteria {
 }
 
 /// The stores to examine, by the HMACs of their namespace and name.
-pub struct StoreSet(pub(crate) HashSet<(NameHmac, NameHmac)>);
+pub struct StoreSet(pub(crate) BTreeSet<(NameHmac, NameHmac)>);
 
 /// A reason to look at a secret. Times are state time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

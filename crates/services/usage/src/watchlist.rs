@@ -12,7 +12,6 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 const SCANNED_SECRETS_MAX: usize = 5_000;
 /// Names without a secret have rows too, so a scan of stores needs its own limit.
 const SCANNED_NAMES_MAX: usize = 4 * SCANNED_SECRETS_MAX;
-const NAMES_PER_READ: usize = 1_024;
 const DUE_SECRETS_MAX: usize = 5_000;
 const RECENT_SECRETS_MAX: usize = 2_000;
 
@@ -98,13 +97,16 @@ impl UsageSnapshot {
         filter: &dyn Fn(&FullName) -> bool,
     ) -> Result<WatchedSecrets, UsageError> {
         let view = &self.storage.view;
-        let mut chosen_ids = self.ids_if_few(stores)?;
+        let ids = self.first_secret_ids(stores)?;
+        let has_many = ids.as_ref().is_some_and(|ids| ids.len() > SCANNED_SECRETS_MAX);
+        let mut chosen_ids = ids.filter(|_| !has_many);
         // These rows include registry records, such as roles and entities, and the secrets of other stores.
-        let mut chosen = match chosen_ids {
-            Some(_) => Vec::new(),
-            None => view.secrets(None, SCANNED_SECRETS_MAX + 1)?,
+        let mut chosen = if chosen_ids.is_some() || has_many && watchlist.is_some() {
+            Vec::new()
+        } else {
+            view.secrets(None, SCANNED_SECRETS_MAX + 1)?
         };
-        let is_exhaustive = chosen.len() <= SCANNED_SECRETS_MAX;
+        let is_exhaustive = !has_many && chosen.len() <= SCANNED_SECRETS_MAX;
         let mut watched = WatchedSecrets {
             secrets: Vec::new(),
             chosen_ms: self.now_ms(),
@@ -137,27 +139,17 @@ impl UsageSnapshot {
         Ok(watched)
     }
 
-    /// The secrets of `stores` in ascending order, or `None` if they are too many to examine.
-    fn ids_if_few(&self, stores: &StoreSet) -> Result<Option<Vec<SecretId>>, UsageError> {
-        let view = &self.storage.view;
-        let (mut ids, mut name_count) = (Vec::new(), 0);
-        for &(namespace, store) in &stores.0 {
-            let mut after = None;
-            loop {
-                let rows = view.list_name_keys_after(namespace, store, &[], after, NAMES_PER_READ)?;
-                name_count += rows.len();
-                ids.extend(rows.iter().filter_map(|(_, row)| row.secret));
-                if ids.len() > SCANNED_SECRETS_MAX || name_count > SCANNED_NAMES_MAX {
-                    return Ok(None);
-                }
-                if rows.len() < NAMES_PER_READ {
-                    break;
-                }
-                after = rows.last().map(|(name, _)| *name);
-            }
-        }
+    /// The secrets of `stores` in ascending order, up to one more than can be examined. `None` if the stores have too many
+    /// names to tell.
+    fn first_secret_ids(&self, stores: &StoreSet) -> Result<Option<Vec<SecretId>>, UsageError> {
+        let (mut ids, mut name_count) = (Vec::<SecretId>::new(), 0);
+        self.storage.view.visit_name_keys(&stores.0, |secret| {
+            name_count += 1;
+            ids.extend(secret);
+            ids.len() <= SCANNED_SECRETS_MAX && name_count <= SCANNED_NAMES_MAX
+        })?;
         ids.sort_unstable();
-        Ok(Some(ids))
+        Ok((name_count <= SCANNED_NAMES_MAX).then_some(ids))
     }
 }
 

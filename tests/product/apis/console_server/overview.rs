@@ -71,6 +71,38 @@ async fn an_overview_reads_no_rows_for_empty_mounts() {
 }
 
 #[tokio::test]
+async fn an_overview_reads_no_extra_row_for_each_mount_with_a_secret() {
+    const MOUNT_COUNT: usize = 360;
+    let cluster = one_node().await;
+    let root = &Vault::root(&cluster);
+    enable_mounts(root, MOUNT_COUNT).await;
+    let put_all = |path_of: fn(usize) -> String| {
+        stream::iter(0..MOUNT_COUNT).for_each_concurrent(16, move |number| async move {
+            let secret = json!({"data": {"a": "b"}});
+            root.post(&path_of(number), secret).await.expect(200);
+        })
+    };
+    // With these, the baseline already steps over the versions of the mounts' own records.
+    put_all(|number| format!("secret/data/{number}")).await;
+    let policy = |pattern: &str| format!("path {pattern:?} {{ capabilities = [\"read\", \"list\"] }}");
+    let page = log_in_with_policy(&cluster, "all", &policy("*")).await;
+    let baseline = rows_read(&cluster, &page).await;
+    put_all(|number| format!("kv-{number}/data/x")).await;
+    let rows = rows_read(&cluster, &page).await;
+    // A secret has three rows: its name key, its record and its version.
+    assert!(
+        rows < baseline + MOUNT_COUNT as u64 * 7 / 2,
+        "{baseline} rows, then {rows}"
+    );
+
+    // This policy reaches 71 mounts, so few that the overview starts from them.
+    let page = log_in_with_policy(&cluster, "some", &policy("kv-3*")).await;
+    let response = overview(&page).await;
+    let paths = texts(&response["recent"], "path");
+    assert!(paths.len() == 20 && paths.iter().all(|path| path.starts_with("kv-3")));
+}
+
+#[tokio::test]
 async fn among_many_mounts_the_overview_the_search_and_the_list_follow_the_policies() {
     let cluster = one_node().await;
     let root = Vault::root(&cluster);
@@ -136,7 +168,6 @@ async fn among_many_mounts_with_secrets_the_overview_and_the_search_miss_none() 
         let path = format!("{mount}/data/wanted");
         root.post(&path, secret()).await.expect(200);
     }
-    // The first policy reaches fewer mounts than have secrets, and the second more.
     for (name, pattern, expected) in [
         ("some", "kv-*", vec!["kv-69/wanted"]),
         (
@@ -237,6 +268,13 @@ async fn among_many_secrets_an_overview_relies_on_the_periodic_count() {
         texts(&response["overdue"]["secrets"], "path"),
         ["secret/app/overdue"]
     );
+
+    // It reads 5,001 name keys, 2,001 records and up to 5,001 versions. A count that runs concurrently adds its rows.
+    eventually("an overview reads no other records", TIMEOUT, async || {
+        let rows = rows_read(&cluster, &page).await;
+        (rows < 14_500).then_some(()).ok_or(format!("{rows} rows"))
+    })
+    .await;
 
     // The secrets on the list are examined again.
     let metadata = rotate_every("90d");

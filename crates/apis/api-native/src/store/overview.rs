@@ -1,9 +1,10 @@
 //! The handler for the console's start page: the secrets that are due or were written last, in all KV mounts.
 
-use super::search::{full_path, searchable_mounts};
+use super::search::{EmptyMounts, full_path, searchable_mounts};
 use crate::{
     call::{Call, Json},
     errors::NativeError,
+    mount_filter::accessor_of,
 };
 use conclave_proto::{
     overview::{DueSecrets, Overview, OverviewSecret},
@@ -17,21 +18,25 @@ use std::{cmp::Reverse, collections::HashMap};
 const LISTED_SECRETS_MAX: usize = 20;
 
 pub(crate) async fn overview(call: Call) -> Result<Json<Overview>, NativeError> {
-    let (caller, mounts) = searchable_mounts(&call).await?;
-    let prefixes: HashMap<_, _> = mounts
-        .iter()
-        .map(|mount| (mount.store(), full_path(mount)))
-        .collect();
-    let (app, stores) = (&call.app, prefixes.keys().cloned().collect());
+    // The names of an empty mount's former secrets would count against the limit of an exhaustive overview.
+    let (caller, mounts) = searchable_mounts(&call, EmptyMounts::Omit).await?;
+    let (mut stores, mut by_accessor) = (Vec::new(), HashMap::with_capacity(mounts.len()));
+    for mount in &mounts {
+        stores.push(mount.store());
+        by_accessor.insert((&mount.namespace.home, mount.mount.accessor.as_str()), mount);
+    }
+    let app = &call.app;
     let watched = app.operations.overview(&caller, stores, app.deadline()).await?;
 
     let mut overview = Overview::default();
     overview.as_of_ms = calendar::to_date_ms(watched.chosen_ms);
     (overview.is_complete, overview.is_exhaustive) = (watched.is_complete, watched.is_exhaustive);
     for secret in &watched.secrets {
-        let Some(prefix) = prefixes.get(&secret.name.store_path()) else {
+        let store = secret.name.store_path();
+        let Some(mount) = by_accessor.get(&(&store.namespace, accessor_of(&store))) else {
             continue;
         };
+        let prefix = full_path(mount);
         let entry = |finding, event: Option<(u32, u64)>| {
             let mut entry = OverviewSecret::default();
             entry.path = format!("{prefix}{}", secret.name.name.as_str());

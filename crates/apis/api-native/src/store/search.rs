@@ -5,14 +5,13 @@ use crate::{
     audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
-    mount_filter::accessor_of,
+    mount_filter::{accessor_of, first_kv_mounts, is_kv},
 };
-use conclave_api::token_auth::MountPrefixes;
 use conclave_catalog::index::{FuzzyQuery, SearchedStore};
 use conclave_cluster::model::Version;
 use conclave_proto::secret_search::{SearchSecrets, SecretMatch, SecretMatches};
 use conclave_service::{
-    mounts::{Engine, LocatedMount, Namespace},
+    mounts::{LocatedMount, Namespace},
     operations::{Caller, OperationError},
 };
 use conclave_types::{
@@ -23,6 +22,15 @@ use std::sync::Arc;
 
 /// With up to this many mounts, the empty ones cost little. An overview then does not wait for the name index.
 const UNFILTERED_MOUNTS_MAX: usize = 64;
+
+/// What to do about the empty mounts among many.
+#[derive(Clone, Copy)]
+pub(super) enum EmptyMounts {
+    /// Leave them out.
+    Omit,
+    /// Keep them if that is faster than finding them.
+    Allow,
+}
 
 pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeError> {
     let request: SearchSecrets = call.parse_body()?;
@@ -37,7 +45,7 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
         let reason = format!("has more than {} bytes", SearchSecrets::QUERY_BYTES_MAX);
         return Err(invalid_field("query", &reason));
     }
-    let (caller, mut mounts) = searchable_mounts(&call).await?;
+    let (caller, mut mounts) = searchable_mounts(&call, EmptyMounts::Allow).await?;
     mounts.sort_by_cached_key(|mount| full_path(mount));
     let stores = mounts.iter().map(|mount| SearchedStore {
         store: mount.store(),
@@ -68,8 +76,11 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
 }
 
 /// The KV mounts that the caller may reach, and the caller as whom to list them. Empty mounts may be left out.
-pub(super) async fn searchable_mounts(call: &Call) -> Result<(Caller, Vec<Arc<LocatedMount>>), NativeError> {
-    let (mut caller, mut mounts) = (call.caller.clone(), kv_mounts(call).await?);
+pub(super) async fn searchable_mounts(
+    call: &Call,
+    empty: EmptyMounts,
+) -> Result<(Caller, Vec<Arc<LocatedMount>>), NativeError> {
+    let (mut caller, mut mounts) = (call.caller.clone(), kv_mounts(call, empty).await?);
     // The grants decide about each name. Dropping unreachable mounts only saves time.
     match call.credential.token() {
         Some(token) => token.retain_usable(&mut mounts).await?,
@@ -82,7 +93,7 @@ pub(super) async fn searchable_mounts(call: &Call) -> Result<(Caller, Vec<Arc<Lo
 
 /// The KV mounts of all namespaces, as of a read barrier. Empty mounts, and those that no rule of the caller's token reaches,
 /// may be left out.
-async fn kv_mounts(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+async fn kv_mounts(call: &Call, empty: EmptyMounts) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
     let (app, deadline, root) = (&call.app, call.app.deadline(), Namespace::root());
     app.sealer.keyring_by(deadline).await?;
     app.cluster.read_barrier(deadline).await?;
@@ -100,37 +111,18 @@ async fn kv_mounts(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError
     let Some(stores) = app.operations.stores_with_secrets(&call.caller, deadline).await? else {
         return first_kv_mounts(call, &namespaces, prefixes, usize::MAX).await;
     };
-    // Start from the shorter list: the mounts that the rules reach, or the stores that have secrets.
-    let mut mounts = first_kv_mounts(call, &namespaces, prefixes, stores.len() + 1).await?;
-    if mounts.len() > stores.len() {
+    // Start from the cheaper list: the mounts that the rules reach, or the stores that have secrets. Looking up a store's mount
+    // costs more than visiting a mount, but less than checking whether a mount is empty.
+    let limit = match empty {
+        EmptyMounts::Omit => stores.len() / 4,
+        EmptyMounts::Allow => stores.len() * 2,
+    };
+    let mut mounts = first_kv_mounts(call, &namespaces, prefixes, limit + 1).await?;
+    if mounts.len() > limit {
         return kv_mounts_of(call, &namespaces, &stores).await;
     }
-    mounts.retain(|mount| stores.binary_search(&Arc::new(mount.store())).is_ok());
-    Ok(mounts)
-}
-
-/// The first `limit` KV mounts of these namespaces that a token's `prefixes` reach.
-async fn first_kv_mounts(
-    call: &Call,
-    namespaces: &[Namespace],
-    prefixes: Option<&MountPrefixes>,
-    limit: usize,
-) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    let (app, deadline) = (&call.app, call.app.deadline());
-    let mut mounts = Vec::new();
-    for namespace in namespaces {
-        let remaining = limit - mounts.len();
-        if remaining == 0 {
-            break;
-        }
-        let paths = match prefixes {
-            Some(prefixes) => prefixes(&namespace.path),
-            None => vec![String::new()],
-        };
-        let search = app
-            .mounts
-            .first_overlapping(namespace, paths, is_kv, remaining, deadline);
-        mounts.extend(search.await?);
+    if matches!(empty, EmptyMounts::Omit) {
+        mounts.retain(|mount| stores.binary_search(&Arc::new(mount.store())).is_ok());
     }
     Ok(mounts)
 }
@@ -157,10 +149,6 @@ async fn kv_mounts_of(
         }
     }
     Ok(mounts)
-}
-
-fn is_kv(mount: &LocatedMount) -> bool {
-    matches!(mount.mount.engine, Engine::KvV1 | Engine::KvV2)
 }
 
 /// A mount's path from the root namespace, with a trailing slash.

@@ -4,6 +4,7 @@ use super::{
     key_range::{Direction, KeyRange},
     row_access::Rows,
     table::Table,
+    version_summaries::ForwardCursor,
     view::StateView,
 };
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
 };
 use conclave_raft::codec;
 use serde::{Deserialize, de::DeserializeOwned};
-use std::{io, ops::ControlFlow};
+use std::{collections::BTreeSet, io, ops::ControlFlow};
 
 /// The most name keys that an unused store can have. A failed read leaves one too, and apply must not scan without a
 /// bound. Changing it needs a new state machine version.
@@ -95,6 +96,28 @@ impl StateView {
             entries.push((NameKey::from_key(key).name, self.decode_name_key_row_prefix(row)?));
         }
         Ok(entries)
+    }
+
+    /// Passes the current secret of each name key in these stores to `visit`, until that returns false. A store is the HMACs of
+    /// its namespace and name. Unlike [`Self::list_name_keys`], it needs no seek for a store that follows the previous one.
+    pub fn visit_name_keys(
+        &self,
+        stores: &BTreeSet<(NameHmac, NameHmac)>,
+        mut visit: impl FnMut(Option<SecretId>) -> bool,
+    ) -> io::Result<()> {
+        let cursor = self.cursor(Table::Place, &KeyRange::default(), Direction::Ascending);
+        let mut rows = ForwardCursor::new(cursor);
+        for (namespace, store) in stores {
+            let prefix = [namespace.0, store.0].concat();
+            let mut pair = rows.at_or_after(&prefix)?;
+            while let Some((_, row)) = pair.filter(|(key, _)| key.starts_with(&prefix)) {
+                if !visit(self.decode_name_key_row_prefix(row)?) {
+                    return Ok(());
+                }
+                pair = rows.next()?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether a name key ever had an audit entry, even a pruned one. It may search audit segments, so it blocks.

@@ -147,28 +147,28 @@ impl VersionSummary {
 }
 
 /// A cursor that only goes forward.
-struct ForwardCursor<'v> {
+pub(super) struct ForwardCursor<'v> {
     cursor: Cursor<'v>,
     /// Whether the cursor is positioned on a row.
     is_positioned: bool,
 }
 
 impl<'v> ForwardCursor<'v> {
-    fn new(cursor: Cursor<'v>) -> Self {
+    pub(super) fn new(cursor: Cursor<'v>) -> Self {
         Self {
             cursor,
             is_positioned: false,
         }
     }
 
-    fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
+    pub(super) fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         let next = self.cursor.next()?;
         self.is_positioned = next.is_some();
         Ok(next)
     }
 
     /// The first row at or after `target`. Successive calls must pass ascending keys.
-    fn at_or_after(&mut self, target: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
+    pub(super) fn at_or_after(&mut self, target: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         if self.is_positioned {
             for _ in 0..STEPS_BEFORE_SEEK {
                 match self.cursor.current()? {

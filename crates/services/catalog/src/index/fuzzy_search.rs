@@ -58,10 +58,12 @@ impl NameIndex {
             limit,
         };
         let (mut scan_order, mut is_complete) = (0, true);
-        for SearchedStore { store, prefix } in stores {
+        let (mut path, mut hit_positions) = (String::new(), BTreeMap::<&StorePath, usize>::new());
+        for (position, SearchedStore { store, prefix }) in stores.iter().enumerate() {
             let (mut is_listed, mut is_readable) =
                 (in_store(store, is_listed), in_store(store, is_metadata_readable));
-            let (query, mut path) = (query.for_store(prefix), String::new());
+            let query = query.for_store(prefix);
+            path.clear();
             push_folded(&mut path, prefix);
             let prefix_bytes = path.len();
             let mut resume_at = Some(String::new());
@@ -72,7 +74,7 @@ impl NameIndex {
                 let Some(store_view) = state.names.present(store) else {
                     break;
                 };
-                let mut last = None;
+                let (mut last, batch_end) = (None, scan_order + Self::SCAN_BATCH);
                 for entry in store_view.by_name().starting_at(&from).take(Self::SCAN_BATCH) {
                     (last, scan_order) = (Some(entry), scan_order + 1);
                     path.truncate(prefix_bytes);
@@ -90,9 +92,12 @@ impl NameIndex {
                     }
                     if let Some(rank) = rank {
                         best.insert(rank, scan_order, hit);
+                        hit_positions.entry(store).or_insert(position);
                     }
                 }
-                resume_at = last.map(|entry| successor(entry.name()));
+                if scan_order == batch_end {
+                    resume_at = last.map(|entry| successor(entry.name()));
+                }
             }
         }
         let (hits, has_more) = best.finish();
@@ -102,10 +107,7 @@ impl NameIndex {
             has_more,
         };
         for (entry, summary) in self.with_versions(hits, now_ms)? {
-            let Some(position) = stores
-                .iter()
-                .position(|candidate| candidate.store == *entry.store)
-            else {
+            let Some(&position) = hit_positions.get(&*entry.store) else {
                 continue;
             };
             let prefix = &stores[position].prefix;

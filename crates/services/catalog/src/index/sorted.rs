@@ -262,6 +262,9 @@ impl<'t, O: Order> SortedView<'t, O> {
     }
 
     fn position_of(&self, first: &str) -> Position {
+        if first.is_empty() {
+            return Position { chunk: 0, offset: 0 };
+        }
         self.set.position(self.table, Key::text(first))
     }
 
