@@ -32,7 +32,6 @@ use std::{
     fs,
     io::{self, Write},
     iter,
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     rc::Rc,
     time::Duration,
@@ -84,14 +83,6 @@ impl UndeleteDirectory {
     /// Creates the directory if necessary. `address` is the source server's.
     pub(super) fn open(path: &Path, address: &str, format: Format) -> Result<Self, CliError> {
         create_directory(path)?;
-        let metadata = fs::metadata(path).map_err(|error| journal_error(path, &error))?;
-        if metadata.permissions().mode() & 0o002 != 0 {
-            return Err(CliError::Invalid(format!(
-                "{}: any user can write to it, and so choose what the import deletes at the source; check its \
-                 files and run `chmod o-w` on it, or name a new directory",
-                path.display()
-            )));
-        }
         Ok(Self {
             path: path.to_owned(),
             store_prefix: format!("{}/", address.trim_end_matches('/')),
@@ -403,14 +394,6 @@ mod tests {
         assert!(second.lock().now_or_never().is_none());
         drop(lock);
         assert!(second.lock().await.is_some());
-    }
-
-    #[test]
-    fn a_world_writable_directory_is_rejected() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o777)).expect("the mode is set");
-        let result = UndeleteDirectory::open(directory.path(), "https://source", Format::Text);
-        assert!(matches!(result, Err(CliError::Invalid(_))));
     }
 
     #[tokio::test]
