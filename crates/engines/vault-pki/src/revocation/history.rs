@@ -6,6 +6,7 @@
 use super::{
     config::{self, CrlConfig},
     lists,
+    publisher::Publisher,
 };
 use crate::{
     authority::Issuer,
@@ -83,7 +84,8 @@ pub(super) fn is_recorded(app: &AppState) -> bool {
     app.cluster.state_machine_version() >= CLUSTER_SETTINGS
 }
 
-/// The state time at which a CRL was published, if its number is that time in µs, as in a mount's own.
+/// The state time at which a CRL was published, if its number is that time in µs. That identifies the CRLs of release 0.4,
+/// which name no mount. Later numbers do not follow the clock.
 fn published_ms(crl: &Crl) -> Option<u64> {
     Some(crl.number? / 1_000).filter(|time_ms| {
         calendar::recorded_date_ms(*time_ms).abs_diff(seconds_to_ms(crl.this_update)) < 60_000
@@ -91,7 +93,10 @@ fn published_ms(crl: &Crl) -> Option<u64> {
 }
 
 /// Whether the mount itself can have published a CRL, which then says nothing about the time before.
-pub(super) fn is_own(crl: &Crl, issuer: &Issuer) -> bool {
+pub(super) fn is_own(crl: &Crl, issuer: &Issuer, publisher: Publisher) -> bool {
+    if crl.publisher.is_some() {
+        return publisher == Publisher::NoOtherMount;
+    }
     issuer
         .key()
         .is_some_and(|key| published_ms(crl) >= Some(key.created_ms))
@@ -100,6 +105,7 @@ pub(super) fn is_own(crl: &Crl, issuer: &Issuer) -> bool {
 /// Whether another program published a CRL before the CA's import, so that it says nothing about a restore.
 pub(super) fn precedes_import(crl: &Crl, issuer: &Issuer) -> bool {
     is_imported(issuer)
+        && crl.publisher.is_none()
         && published_ms(crl).is_none()
         && crl.this_update < ms_to_seconds(calendar::to_date_ms(lists::created_ms(issuer)))
 }

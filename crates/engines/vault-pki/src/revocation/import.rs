@@ -192,7 +192,7 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             "The CRL covers only some certificates or reasons. Import the others, and then confirm."
                 .to_owned(),
         );
-    } else if number.is_none() || publisher == Publisher::OtherMount || !history::is_own(&crl, &issuer) {
+    } else if number.is_none() || !history::is_own(&crl, &issuer, publisher) {
         history::confirm(scope, slice::from_ref(&issuer), number_prefix).await?;
     }
     warnings.extend(history::import_warnings(scope, slice::from_ref(&issuer)).await?);

@@ -94,6 +94,38 @@ async fn a_restore_withholds_crls_until_they_are_imported_or_confirmed() {
 }
 
 #[tokio::test]
+async fn a_mounts_own_crl_never_completes_the_revocations_of_an_imported_ca() {
+    let (mut cluster, root) = crate::engines::pki::start().await;
+    mount(&root, "source").await;
+    let body = json!({"common_name": "root", "key_type": "ec", "ttl": "700h"});
+    let ca = call_at(&root, "source/root/generate/exported", body).await;
+    let bundle = json!({"pem_bundle": format!("{}\n{}", text(&ca["certificate"]), text(&ca["private_key"]))});
+    call(&root, "config/ca", bundle.clone()).await;
+    // The CRL's number falls behind its date.
+    cluster.advance_clock_s(3_600).await;
+    let root = Vault::root(&cluster);
+    root.get("pki/crl/rotate").await.expect(200);
+    let own_crl = fetch(&root, "pki/crl/pem").await.expect(200).text();
+    let assert_own = async |root: &Vault| {
+        let import = call(root, "crl/import", json!({"crl": own_crl})).await;
+        assert_eq!(import["is_foreign"], false);
+        assert_eq!(read(root, "revocation-status").await["may_be_missing"], true);
+    };
+    assert_own(&root).await;
+
+    // The same applies to a CRL that is older than the CA's latest import.
+    root.delete("pki/root").await.expect(200);
+    cluster.advance_clock_s(3_600).await;
+    let root = Vault::root(&cluster);
+    call(&root, "config/ca", bundle).await;
+    assert_own(&root).await;
+
+    let source_crl = fetch(&root, "source/crl/pem").await.expect(200).text();
+    call(&root, "crl/import", json!({"crl": source_crl})).await;
+    assert_eq!(read(&root, "revocation-status").await["may_be_missing"], false);
+}
+
+#[tokio::test]
 async fn certificates_and_a_large_crl_move_to_another_mount() {
     let (_cluster, root) = crate::engines::pki::start().await;
     mount(&root, "source").await;
