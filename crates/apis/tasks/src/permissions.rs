@@ -1,7 +1,7 @@
 //! Collects the permissions that a task needs, and checks them all before its first change.
 
 use crate::{Api, TaskError, api::strings};
-use conclave_proto::tasks::MissingPermission;
+use conclave_proto::tasks::{MissingPermission, as_directory};
 use conclave_vault_client::Reason;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -120,13 +120,6 @@ pub fn unless_denied<T>(result: Result<T, TaskError>) -> Result<Option<T>, TaskE
 
 /// The path from a namespace to another, with a trailing slash unless it is empty. `None` unless that is it or below it.
 fn relative_namespace(from: &str, to: &str) -> Option<String> {
-    let as_directory = |path: &str| {
-        if path.is_empty() {
-            String::new()
-        } else {
-            format!("{path}/")
-        }
-    };
     as_directory(to)
         .strip_prefix(&as_directory(from))
         .map(str::to_owned)

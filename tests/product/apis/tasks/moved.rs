@@ -629,7 +629,105 @@ async fn a_removal_fails_if_an_edit_followed_the_moved_mount() {
             &String::from_utf8_lossy(&output.stderr),
             &format!("keeps access to {path}"),
         );
+        let output = command.arg("--if-exists").output().await.expect("it runs");
+        assert_eq!(output.status.code(), Some(5), "{revoked}: {output:?}");
+        assert_contains(
+            &String::from_utf8_lossy(&output.stderr),
+            "in a moved mount: other rules",
+        );
     }
+}
+
+/// Moves the mount `m` to `m2`, and edits the policies to follow it.
+async fn follow_by_hand(fixture: &Fixture, policies: &[&str]) {
+    remount(fixture, "m", "m2").await;
+    for policy in policies {
+        let text = policy_text(fixture, policy)
+            .await
+            .replace("path \"m/", "path \"m2/");
+        fixture.root.write_policy(policy, &text).await;
+    }
+}
+
+#[tokio::test]
+async fn a_removal_without_an_accessor_fails_until_the_rules_that_followed_the_mount_are_gone() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team create a --write m//a/ --read m//b/").await;
+    fixture
+        .run("app create a --write m//a/ --read m//b/ --approle")
+        .await;
+    follow_by_hand(&fixture, &["team-a", "app-a"]).await;
+    for noun in ["team", "app"] {
+        let policy = format!("{noun}-a");
+        // 0.4 wrote no `accessors`, and a field with an unknown name is ignored.
+        let text = policy_text(&fixture, &policy)
+            .await
+            .replace("\"accessors\"", "\"ignored\"");
+        fixture.root.write_policy(&policy, &text).await;
+        let removal = format!("{noun} update a --revoke m//b/ --if-exists");
+        for _ in 0..2 {
+            let output = fixture.run_as(&fixture.root, &removal, 5).await;
+            assert_contains(&output, "other rules in its policies allow m2//b/");
+            assert_contains(&output, "any edited rules for its new path still give access");
+        }
+        let text = policy_text(&fixture, &policy).await;
+        let lines = text.split_inclusive('\n');
+        let text: String = lines.filter(|line| !line.contains("/b/*")).collect();
+        fixture.root.write_policy(&policy, &text).await;
+        fixture.run(&removal).await;
+    }
+}
+
+#[tokio::test]
+async fn the_access_in_a_mount_that_the_caller_cannot_see_is_unknown() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    for name in ["a", "b"] {
+        fixture
+            .run(&format!("team create {name} --read m//b/ --read z/"))
+            .await;
+    }
+    follow_by_hand(&fixture, &["team-a"]).await;
+    append_rule(&fixture, "team-b", OWN_RULE).await;
+    let rules = ["sys/policies/acl/*", "identity/*", "secret/*"]
+        .map(|path| format!(r#"path "{path}" {{ capabilities = ["read", "list", "update"] }}"#));
+    let manager = fixture.token_with_policy("manager", &rules.join("\n")).await;
+    for (name, code) in [("a", 5), ("b", 0)] {
+        let removal = format!("team update {name} --revoke m//b/");
+        assert_contains(
+            &fixture.run_as(&manager, &removal, code).await,
+            &format!("it is unknown whether team {name} keeps the access to m//b/"),
+        );
+    }
+}
+
+#[tokio::test]
+async fn lowering_a_level_does_not_restore_a_rule_that_was_deleted_by_hand() {
+    let fixture = Fixture::start().await;
+    fixture.run("team create a --write a/").await;
+    let text = policy_text(&fixture, "team-a").await;
+    let lines = text.split_inclusive('\n');
+    let text: String = lines.filter(|line| !line.contains("secret/data/a/*")).collect();
+    fixture.root.write_policy("team-a", &text).await;
+    fixture.run("team update a --read a/").await;
+    let policy = policy_text(&fixture, "team-a").await;
+    assert!(!policy.contains("secret/data/a/*"), "{policy}");
+}
+
+#[tokio::test]
+async fn a_removal_succeeds_although_the_mount_of_another_grant_is_gone() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    fixture.run("team create a --read m//a/ --read z/").await;
+    fixture.run("app create a --read m//a/ --read z/ --approle").await;
+    fixture.root.delete("sys/mounts/m").await.expect(204);
+    for _ in 0..2 {
+        fixture.run("team update a --revoke z/ --if-exists").await;
+        let output = fixture.run("app update a --revoke z/ --if-exists").await;
+        assert_contains(&output, "fails its check");
+    }
+    fixture.fail("app update a --read y/", 4, "Check failed").await;
 }
 
 #[tokio::test]

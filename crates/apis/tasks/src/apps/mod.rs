@@ -229,8 +229,8 @@ async fn write(api: Api, request: AppRequest, expectation: Expectation) -> Resul
     if has_role && !report.dry_run && app.status.state != SetupState::Incomplete {
         let credential = secret_id.as_ref().map(|new| &new.secret_id);
         match check::run(api, &app.name, &app.settings, &kv_mounts, credential).await {
-            // Only a removal keeps an edit, and it succeeded even if another grant does not work.
-            Ok(result) if !result.passed && app.status.state == SetupState::Edited => {
+            // A removal succeeded even if another grant does not work.
+            Ok(result) if !result.passed && applied.is_removal => {
                 report.warnings.push(format!(
                     "the application fails its check after this removal; `conclave app check {}{}` shows why",
                     app.name,

@@ -72,6 +72,8 @@ pub(crate) struct Applied<S> {
     pub(crate) report: TaskReport,
     pub(crate) settings: S,
     pub(crate) status: SetupStatus,
+    /// Whether the task only took access away.
+    pub(crate) is_removal: bool,
 }
 
 impl Plan {
@@ -167,7 +169,7 @@ impl Plan {
             objects,
         } = wanted;
         let settings = json!(settings);
-        let (report, settings, status) = self
+        let applied = self
             .apply_json(
                 api,
                 expectation,
@@ -179,9 +181,11 @@ impl Plan {
             )
             .await?;
         Ok(Applied {
-            report,
-            settings: serde_json::from_value(settings).expect("only IDs in the settings were replaced"),
-            status,
+            report: applied.report,
+            settings: serde_json::from_value(applied.settings)
+                .expect("only IDs in the settings were replaced"),
+            status: applied.status,
+            is_removal: applied.is_removal,
         })
     }
 
@@ -190,7 +194,7 @@ impl Plan {
         api: &Api,
         expectation: Expectation,
         wanted: Wanted<Value>,
-    ) -> BoxFuture<'_, Result<(TaskReport, Value, SetupStatus), TaskError>> {
+    ) -> BoxFuture<'_, Result<Applied<Value>, TaskError>> {
         async move {
             self.check_expectation(expectation, &wanted.settings);
             removal::compare_grants(api, &mut self, &wanted.settings, &wanted.rules).await?;
@@ -234,15 +238,16 @@ impl Plan {
             } else {
                 SetupState::Complete
             };
-            Ok((
+            Ok(Applied {
                 report,
-                changes.settings,
-                SetupStatus {
+                settings: changes.settings,
+                status: SetupStatus {
                     state,
                     revision,
                     ..SetupStatus::default()
                 },
-            ))
+                is_removal: removal.only_takes_away(),
+            })
         }
         .boxed()
     }

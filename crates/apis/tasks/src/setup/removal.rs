@@ -5,7 +5,7 @@
 
 use super::{
     POLICIES_PATH, SetupKind, SetupName,
-    access::{self, KvMounts},
+    access::{self, KvMounts, MovedGrants},
     auth_mounts::AuthMounts,
     issued::LostAccess,
     objects::ENDS_FIELD,
@@ -230,6 +230,12 @@ impl Removal {
             (opened, closed) = (0, 0);
         }
         kept.push_str(&block);
+        // A rule that was deleted by hand returns only to narrow a broader one.
+        let (kept_rules, nothing) = (Rules::from_text(&kept), BTreeSet::new());
+        new_lines.retain(|path, _| {
+            let allowed = kept_rules.deciding_rule(path).unwrap_or(&nothing);
+            rules.get(path).is_some_and(|names| names.is_subset(allowed))
+        });
         kept.extend(new_lines.into_values());
         kept
     }
@@ -302,18 +308,18 @@ impl Removal {
         policy: Option<&StoredPolicy>,
         warnings: &mut Vec<String>,
     ) -> Result<Vec<String>, TaskError> {
-        let mut moved = [Rules::default(), Rules::default()];
+        let mut moved = MovedGrants::default();
         if let (Some(policy), Some(grants)) = (policy, &self.grants) {
             match KvMounts::compare_moved(api, policy, grants).await {
-                Ok(rules) => moved = rules,
+                Ok(grants) => moved = grants,
                 Err(error) => warnings.push(format!(
                     "it is unknown whether {setup} keeps the access in a moved mount: {}",
                     error.message
                 )),
             }
         }
-        let [moved_old, moved_new] = moved;
-        if self.changed_paths.is_empty() && moved_old == moved_new {
+        let [moved_old, moved_new] = &moved.rules;
+        if self.changed_paths.is_empty() && moved_old == moved_new && moved.unidentified.is_empty() {
             return Ok(Vec::new());
         }
         let mut names = BTreeSet::from_iter(policies_of(&self.holder));
@@ -329,7 +335,7 @@ impl Removal {
             // No rule of a task has this character.
             let probe = path.replace(['*', '+'], "$");
             let mut lost = BTreeSet::<String>::new();
-            for sides in [[&self.old_rules, &self.new_rules], [&moved_old, &moved_new]] {
+            for sides in [[&self.old_rules, &self.new_rules], [moved_old, moved_new]] {
                 let [old, new] = sides.map(|rules| rules.deciding_rule(&probe).cloned().unwrap_or_default());
                 lost.extend(old.difference(&new).cloned());
             }
@@ -356,13 +362,22 @@ impl Removal {
                 .is_some_and(|names| names.iter().any(|name| lost.contains(name)))
         });
         let paths: Vec<String> = revoked.into_iter().map(|(path, ..)| path).collect();
-        Ok(Vec::from_iter((!paths.is_empty()).then(|| {
+        let mut remaining = Vec::from_iter((!paths.is_empty()).then(|| {
             format!(
                 "{setup} keeps access to {} through other rules in its policies ({}); edit or detach those",
                 paths.join(", "),
                 Vec::from_iter(names).join(", ")
             )
-        })))
+        }));
+        for path in moved.unidentified.values() {
+            let [_, rows] = path.remaining(&access, &moved.kept);
+            let clause = path.unknown_mount_clause(&setup.to_string(), &rows);
+            match rows.is_empty() {
+                true => warnings.push(clause),
+                false => remaining.push(clause),
+            }
+        }
+        Ok(remaining)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     POLICIES_PATH, SetupKind, SetupName,
-    access::{KvMounts, SECRET_MOUNT, validate, validate_grants},
+    access::{KvMounts, validate, validate_grants},
     objects::{self, ExistingObject},
     record::{Phase, StoredPolicy},
 };
@@ -12,7 +12,10 @@ use crate::{
 };
 use conclave_proto::{
     messages::ErrorCode,
-    tasks::{Access, Grant, ListPage, ListRequest, ObjectState, ObjectStatus, SetupState, SetupStatus},
+    tasks::{
+        Access, Grant, ListPage, ListRequest, ObjectState, ObjectStatus, SetupState, SetupStatus,
+        remaining::SECRET_MOUNT,
+    },
     views::DEFAULT_ACCESSOR,
 };
 use serde::de::DeserializeOwned;

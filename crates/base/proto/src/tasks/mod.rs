@@ -9,6 +9,7 @@ pub mod database;
 pub mod effective;
 pub mod people;
 pub mod pki;
+pub mod remaining;
 pub mod share;
 pub mod sso;
 pub mod teams;
@@ -44,6 +45,16 @@ pub const GOOGLE_ISSUER: &str = "https://accounts.google.com";
 /// The alias name of a login with a role that has [`OWN_ENTITY_KEY`].
 pub fn own_entity_alias(role: &str, user: &str) -> String {
     format!("app:{role}:{user}")
+}
+
+/// Ends a path with a slash. An empty one stays empty: it is the root namespace, or an unset shell variable that must not mean a
+/// whole mount.
+pub fn as_directory(path: &str) -> String {
+    if path.is_empty() || path.ends_with('/') {
+        path.to_owned()
+    } else {
+        format!("{path}/")
+    }
 }
 
 /// What a task did, or would do in a dry run.

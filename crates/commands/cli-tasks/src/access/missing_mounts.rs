@@ -3,14 +3,14 @@
 //! Several mounts may have had a path, so a grant's mount is found only by its recorded accessor. Otherwise the advice has no command.
 //! The exception is a moved default mount, for which the advice states its assumption.
 
-use super::{PrefixNames, as_directory, full_path};
+use super::{PrefixNames, full_path};
 use crate::report::{command_line, objects_table, status_text};
 use conclave_cli_connection::{location::engine_mounts, vault::VaultSession};
 use conclave_cli_io::output::escape_invisible;
 use conclave_client::views::MountDescription;
 use conclave_proto::{
     kinds::EngineKind,
-    tasks::{Access, Grant, ObjectState, SetupState, SetupStatus},
+    tasks::{Access, Grant, ObjectState, SetupState, SetupStatus, as_directory},
     views::DEFAULT_ACCESSOR,
 };
 use std::collections::{BTreeMap, BTreeSet};

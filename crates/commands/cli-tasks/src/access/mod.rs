@@ -6,6 +6,7 @@ mod policies;
 mod repair;
 
 pub(crate) use missing_mounts::Setup;
+pub(crate) use policies::require_gone;
 pub(crate) use repair::Repair;
 
 use crate::removal::OnAbsent;
@@ -20,7 +21,7 @@ use conclave_proto::{
     kinds::EngineKind,
     mount_query::MountQuery,
     printed_name,
-    tasks::{Access, AccessLevel, Grant},
+    tasks::{Access, AccessLevel, Grant, as_directory},
     views::DEFAULT_ACCESSOR,
 };
 
@@ -553,13 +554,4 @@ fn covers(outer: &Access, inner: &Access) -> bool {
     outer.mount == inner.mount
         && outer.prefix.ends_with('/')
         && full_path(inner).starts_with(&full_path(outer))
-}
-
-/// An empty path stays empty, so that an unset shell variable never means the whole mount.
-fn as_directory(path: &str) -> String {
-    if path.is_empty() || path.ends_with('/') {
-        path.to_owned()
-    } else {
-        format!("{path}/")
-    }
 }

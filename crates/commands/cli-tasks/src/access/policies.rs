@@ -1,11 +1,12 @@
 //! Checks whether the access that `--revoke` names remains through a policy.
 
-use super::{AccessChange, PrefixNames, as_directory, full_path, without_level};
+use super::{AccessChange, PrefixNames, Setup, full_path, without_level};
 use conclave_cli_connection::vault::{VaultRequest, VaultSession};
 use conclave_cli_io::CliError;
 use conclave_proto::tasks::{
-    AUDIT_PATH, Access, AccessLevel, Grant,
-    effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, EffectiveRow, TokenQuery},
+    AUDIT_PATH, Access, AccessLevel, Grant, SetupState, as_directory,
+    effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, TokenQuery},
+    remaining::{GrantPath, SECRET_MOUNT},
 };
 use serde_json::json;
 
@@ -17,7 +18,7 @@ impl AccessChange {
         };
         let lacks = |path: &str| {
             let path = as_directory(&names.namespace) + path;
-            !rows.iter().any(|row| may_reach(row, &path))
+            !rows.iter().any(|row| row.may_reach(&path))
         };
         let is_gone = |text: &String| match text.split_once(' ') {
             Some(("policy", name)) => !access.policies.contains(name),
@@ -31,6 +32,31 @@ impl AccessChange {
             }
         };
         !self.revoke.is_empty() && self.revoke.iter().all(is_gone)
+    }
+
+    /// What `--revoke` names and an edited setup no longer has. The node checks only the grants that a request takes away.
+    pub(crate) fn absent_paths(&self, names: &PrefixNames, setup: &Setup<'_>) -> Vec<GrantPath> {
+        if setup.status.state != SetupState::Edited {
+            return Vec::new();
+        }
+        let path_of = |text: &String| {
+            let option = match text.split_once(' ') {
+                Some(("use", path)) => return Some(GrantPath::of_use(&names.namespace, path)),
+                Some(("policy", _)) => return None,
+                _ if *text == names.describe_grant(&Grant::Auditor {}) => return None,
+                parts => parts.map_or("", |(option, _)| option),
+            };
+            let name = without_level(text).unwrap_or(text);
+            let entry = self.grants.entry(names, name, AccessLevel::Read).ok()?;
+            let entry = match option {
+                "read-secret" | "write-secret" => names.with_mount(&entry),
+                _ => names.directory(&entry),
+            };
+            Some(GrantPath::of_entry(&names.namespace, &entry))
+        };
+        let granted = GrantPath::of_setup(&names.namespace, setup.access, setup.grants);
+        let paths = self.revoke.iter().filter_map(path_of);
+        paths.filter(|path| !path.is_in(&granted)).collect()
     }
 
     /// A policy that the command names again remains on purpose. One that the caller may not read does not block the removal.
@@ -124,12 +150,63 @@ impl AccessChange {
     }
 }
 
-/// Whether a row may allow something at this path from the root namespace, or below it.
-fn may_reach(row: &EffectiveRow, path: &str) -> bool {
-    let (pattern, directory) = (format!("{}{}", row.mount, row.pattern), as_directory(path));
-    !row.operations.is_empty()
-        && match pattern.split_once(['*', '+']) {
-            Some((start, _)) => start.starts_with(&directory) || directory.starts_with(start),
-            None => as_directory(&pattern).starts_with(&directory),
+/// Fails if edits still give access to the [absent paths](AccessChange::absent_paths). `setup` and `access` are from after the update.
+pub(crate) fn require_gone(
+    session: &VaultSession,
+    names: &PrefixNames,
+    setup: &Setup<'_>,
+    access: Option<&EffectiveAccess>,
+    paths: &[GrantPath],
+) -> Result<(), CliError> {
+    let label = format!("{} {}", setup.command, setup.name);
+    let Some(access) = access.filter(|access| access.rows.is_some()) else {
+        session.warn(&format!(
+            "it is unknown whether {label} keeps the access through an edit"
+        ));
+        return Ok(());
+    };
+    let (top, kept) = (
+        as_directory(&names.namespace),
+        GrantPath::of_setup(&names.namespace, setup.access, setup.grants),
+    );
+    // A revoked grant's accessor is forgotten, so only another grant in its mount can show that the mount is still at its path.
+    let is_in_place = |mount: &str| {
+        let object_path = format!(
+            "sys/mounts/{}",
+            mount
+                .strip_prefix(top.as_str())
+                .unwrap_or(mount)
+                .trim_end_matches('/')
+        );
+        (mount == SECRET_MOUNT && names.default_mount == SECRET_MOUNT)
+            || (kept.values().any(|path| path.mount == mount)
+                && setup
+                    .status
+                    .objects
+                    .iter()
+                    .all(|object| object.path != object_path))
+    };
+    let mut remaining = Vec::new();
+    for path in paths {
+        let [own_rows, other_rows] = path.remaining(access, &kept);
+        if !own_rows.is_empty() {
+            remaining.push(format!(
+                "{label} keeps access to {} through other rules in its policies",
+                own_rows.join(", ")
+            ));
+        } else if !is_in_place(&path.mount) {
+            let clause = path.unknown_mount_clause(&label, &other_rows);
+            match other_rows.is_empty() {
+                true => session.warn(&clause),
+                false => remaining.push(clause),
+            }
         }
+    }
+    match remaining.is_empty() {
+        true => Ok(()),
+        false => Err(CliError::Invalid(format!(
+            "the grant is revoked, but {}",
+            remaining.join("; and ")
+        ))),
+    }
 }

@@ -4,7 +4,7 @@ mod login;
 mod secret_id;
 
 use crate::{
-    access::{AccessArgs, AccessChange, PrefixNames, RequestedAccess, Setup},
+    access::{AccessArgs, AccessChange, PrefixNames, RequestedAccess, Setup, require_gone},
     cluster_addresses,
     input_files::read_secret,
     people::roles,
@@ -291,7 +291,15 @@ impl AppChange {
         }
         self.options
             .write(session, &names, access, login, Some((self, &app)), format)
-            .await
+            .await?;
+        let absent_paths = self.access.absent_paths(&names, &as_setup(&app));
+        if absent_paths.is_empty() || self.options.dry_run {
+            return Ok(());
+        }
+        let app = find(session, name).await?.app;
+        let role = roles::role_of(session, &app).await.ok();
+        let access = role.and_then(|role| role.live.effective_access);
+        require_gone(session, &names, &as_setup(&app), access.as_ref(), &absent_paths)
     }
 }
 
@@ -394,6 +402,16 @@ impl AppOptions {
     }
 }
 
+fn as_setup(app: &apps::App) -> Setup<'_> {
+    Setup {
+        command: "app",
+        name: &app.name,
+        access: &app.settings.access,
+        grants: &app.settings.grants,
+        status: &app.status,
+    }
+}
+
 async fn find(session: &VaultSession, name: &str) -> Result<AppDetails, CliError> {
     let request = ShowAppRequest {
         name: name.to_owned(),
@@ -458,15 +476,8 @@ async fn show(session: &VaultSession, name: &str, format: Format) -> Result<(), 
         }
         details => details?,
     };
-    let (name, names) = (&details.app.name, PrefixNames::of(session).await);
-    let setup = Setup {
-        command: "app",
-        name,
-        access: &details.app.settings.access,
-        grants: &details.app.settings.grants,
-        status: &details.app.status,
-    };
-    let status = setup.status_text(session, &names).await;
+    let names = PrefixNames::of(session).await;
+    let status = as_setup(&details.app).status_text(session, &names).await;
     let paragraphs = [
         describe(&details, &names, None),
         [status, snippets(session, &details)].join("\n\n"),

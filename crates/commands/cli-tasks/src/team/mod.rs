@@ -3,7 +3,7 @@
 mod members;
 
 use crate::{
-    access::{AccessArgs, AccessChange, PrefixNames, Repair, Setup},
+    access::{AccessArgs, AccessChange, PrefixNames, Repair, Setup, require_gone},
     effective,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
     report::{
@@ -169,14 +169,7 @@ impl TeamCommand {
                     team.effective_access.as_ref(),
                 );
                 let names = PrefixNames::of(session).await;
-                let setup = Setup {
-                    command: "team",
-                    name,
-                    access: &team.settings.access,
-                    grants: &team.settings.grants,
-                    status: &team.status,
-                };
-                let mut status = setup.status_text(session, &names).await;
+                let mut status = as_setup(&team).status_text(session, &names).await;
                 if let Some(advice) = missing_provider_advice(session, &team) {
                     // `update` alone does not finish it.
                     let is_only_advice =
@@ -248,6 +241,7 @@ impl TeamChange {
                 .effective_access
                 .as_ref()
                 .is_some_and(|access| self.access.is_gone(&names, access));
+        let absent_paths = self.access.absent_paths(&names, &as_setup(&team));
         request.revision = Some(team.status.revision);
         if takes_away && !request.dry_run {
             warn_of_widening(
@@ -260,7 +254,13 @@ impl TeamChange {
             )
             .await;
         }
-        write(session, "teams/change", &request, &names, format).await
+        write(session, "teams/change", &request, &names, format).await?;
+        if absent_paths.is_empty() || request.dry_run {
+            return Ok(());
+        }
+        let team = find(session, &options.name).await?;
+        let access = team.effective_access.as_ref();
+        require_gone(session, &names, &as_setup(&team), access, &absent_paths)
     }
 }
 
@@ -319,6 +319,16 @@ impl TeamOptions {
             (request.provider_groups, request.sso_path) = (Some(groups), None);
         }
         request
+    }
+}
+
+fn as_setup(team: &teams::Team) -> Setup<'_> {
+    Setup {
+        command: "team",
+        name: &team.name,
+        access: &team.settings.access,
+        grants: &team.settings.grants,
+        status: &team.status,
     }
 }
 

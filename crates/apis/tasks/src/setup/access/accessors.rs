@@ -3,12 +3,17 @@
 use super::{KvMounts, entries, used_paths};
 use crate::{
     Api, TaskError,
+    permissions::Permissions,
     setup::{plan::Plan, record::StoredPolicy, removal::Granted, rules::Rules},
 };
 use conclave_proto::{
     kinds::EngineKind,
     mount_query::MountQuery,
-    tasks::{Access, AccessLevel, Grant},
+    tasks::{
+        Access, AccessLevel, Grant,
+        remaining::{GrantPath, GrantPaths, SECRET_MOUNT},
+    },
+    views::DEFAULT_ACCESSOR,
 };
 use std::collections::BTreeMap;
 
@@ -23,6 +28,16 @@ pub(crate) struct Target {
     pub(crate) path: String,
     /// `None` if no mount serves the grant.
     pub(crate) accessor: Option<String>,
+}
+
+/// Where else an edit may keep the access that a removal takes away.
+#[derive(Default)]
+pub(crate) struct MovedGrants {
+    /// The rules before and after the removal, at the paths that the mounts have now. Empty unless one is known to have moved.
+    pub(crate) rules: [Rules; 2],
+    /// The revoked or lowered grants that have no accessor, or whose mount is deleted or hidden from the caller.
+    pub(crate) unidentified: GrantPaths,
+    pub(crate) kept: GrantPaths,
 }
 
 impl Target {
@@ -90,33 +105,42 @@ impl KvMounts {
         rules
     }
 
-    /// The rules of the grants before and after a removal, at the paths that their mounts have now. Both are empty unless the
-    /// caller can see a mount that was moved.
+    /// Finds the mounts in which the grants before a removal were given.
     pub(crate) async fn compare_moved(
         api: &Api,
         policy: &StoredPolicy,
         grants: &[Granted; 2],
-    ) -> Result<[Rules; 2], TaskError> {
-        let Some(record) = policy
-            .record
-            .as_ref()
-            .filter(|record| !record.accessors.is_empty())
-        else {
-            return Ok(Default::default());
-        };
-        let mut query = MountQuery::default();
-        for accessor in record.accessors.values() {
+    ) -> Result<MovedGrants, TaskError> {
+        let old = &grants[0];
+        let mut mounts = Self::find(api, &mut Permissions::default(), &old.access, &old.grants).await?;
+        let mut query = MountQuery::default().with_accessor(DEFAULT_ACCESSOR);
+        for accessor in policy.record.iter().flat_map(|record| record.accessors.values()) {
             query = query.with_accessor(accessor);
         }
-        let mounts = Self::list(api, &query.route()).await?;
-        let moved = [
-            mounts.follow(policy, &grants[0]),
-            mounts.follow(policy, &grants[1]),
-        ];
-        if moved[0] == grants[0] {
-            return Ok(Default::default());
-        }
-        Ok(moved.map(|side| mounts.rules(&side.access, &side.grants)))
+        mounts
+            .engines
+            .extend(Self::list(api, &query.route()).await?.engines);
+        let has_default = mounts
+            .engines
+            .get(SECRET_MOUNT)
+            .is_some_and(|engine| engine.accessor == DEFAULT_ACCESSOR);
+        let is_identified = |key: &str, path: &GrantPath| match policy.accessor(key) {
+            Some(accessor) => mounts.engines.values().any(|engine| engine.accessor == *accessor),
+            None => has_default && path.mount == SECRET_MOUNT,
+        };
+        let paths_of = |side: &Granted| GrantPath::of_setup(api.namespace(), &side.access, &side.grants);
+        let [mut unidentified, kept] = grants.each_ref().map(paths_of);
+        unidentified.retain(|key, path| !kept.contains_key(key) && !is_identified(key, path));
+        let moved = grants.each_ref().map(|side| mounts.follow(policy, side));
+        let rules = match moved[0] == *old {
+            true => Default::default(),
+            false => moved.map(|side| mounts.rules(&side.access, &side.grants)),
+        };
+        Ok(MovedGrants {
+            rules,
+            unidentified,
+            kept,
+        })
     }
 
     /// The grants with the present paths of the mounts in which they were given. A grant whose mount is unknown keeps its path.

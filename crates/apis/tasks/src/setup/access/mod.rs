@@ -15,6 +15,7 @@ mod kv_rules;
 pub(crate) mod repair;
 mod request;
 
+pub(crate) use accessors::MovedGrants;
 pub(crate) use request::{misses_namesake, resolve, validate, validate_grants};
 
 use super::{SetupName, input, rules::Rules};
@@ -22,14 +23,12 @@ use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
     kinds::{EngineKind, UseRoute},
     mount_query::MountQuery,
-    tasks::{AUDIT_PATH, Access, AccessLevel, Grant},
+    tasks::{AUDIT_PATH, Access, AccessLevel, Grant, as_directory, remaining::SECRET_MOUNT},
     views::{DEFAULT_ACCESSOR, MountList},
 };
 use conclave_vault_client::objects::MountTable;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-
-pub(super) const SECRET_MOUNT: &str = "secret/";
 
 /// The secrets engines that the caller can see in a namespace and below it: at least the default mount, and those that the
 /// arguments of [`Self::find`] name. Paths are relative to that namespace.
@@ -298,10 +297,6 @@ impl KvMounts {
     pub(crate) fn is_written_for(&self, rules: &Rules, access: &[Access], grants: &[Grant]) -> bool {
         kv_rules::narrowed(rules, access).0 == self.rules(access, grants)
     }
-}
-
-fn as_directory(namespace: &str) -> String {
-    format!("{namespace}/").trim_start_matches('/').to_owned()
 }
 
 /// The route that lists every mount that these entries can mean.

@@ -244,9 +244,12 @@ async fn check_mount(api: &Api, plan: &mut Plan, mounts: &KvMounts, entry: &Acce
             plan.warn(format!("the role {} does not exist", credentials.role_path));
         }
     } else if is_old {
+        let advice = match plan.policy.as_ref().is_some_and(|policy| policy.is_edited) {
+            true => "any edited rules for its new path still give access",
+            false => "revoke the prefix and add it with the new --mount",
+        };
         plan.warn(format!(
-            "{} gives no access, because there is no KV mount at {mount}. If it was moved, revoke the prefix and add \
-             it with the new --mount",
+            "{} gives no access, because there is no KV mount at {mount}. If it was moved, {advice}",
             mounts.printed(entry)
         ));
     } else if mounts.engines.contains_key(mount) {
