@@ -29,7 +29,7 @@ const RESTORE_ENTRY_DISTANCE: usize = 16;
 const LOOKUP_PAGES_MAX: usize = 8;
 const LOOKUP_PAGE_ENTRIES: usize = 250;
 /// How long a denial can wait for its aggregated entry.
-const AGGREGATION_DELAY_MS: u64 = 310_000;
+pub(crate) const AGGREGATION_DELAY_MS: u64 = 310_000;
 /// How long after the start of a key's window its count is logged.
 const KEY_COUNT_DELAY_MS: u64 = KEY_WINDOW_MS + 15_000;
 
@@ -150,7 +150,7 @@ impl LogSnapshot {
         }
         let may_concern = |entry: &AuditEntry, details: &PlainRecord| {
             let mut locations = selectors.iter().map(|selector| &selector.location);
-            locations.any(|location| location.matches(details) || location.may_be_hidden_in(entry))
+            locations.any(|location| location.matches(entry, details) || location.may_be_hidden_in(entry))
         };
         if may_exist(
             self,

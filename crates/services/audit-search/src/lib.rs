@@ -8,6 +8,8 @@
 //! | `mount_source` | keeps those up to date |
 //! | `location` | the filters on namespace, mount and secret |
 //! | `entry_mount` | the mount that an entry without a store identifies |
+//! | `selected_paths` | matches those entries to the selected mounts, by path and time |
+//! | `path_history` | when a mount had a path |
 //! | `caller` | the filters on identity and principal |
 //! | `selector` | a resolved selection, and the test whether an entry matches it |
 //! | `scan` | the scan over one snapshot, and its coverage |
@@ -35,11 +37,13 @@ mod live;
 mod location;
 mod mount_source;
 mod mounts;
+mod path_history;
 mod prefilter;
 mod read_windows;
 mod scan;
 mod search;
 mod secret_history;
+mod selected_paths;
 mod selector;
 mod stream;
 

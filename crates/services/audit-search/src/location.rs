@@ -1,16 +1,16 @@
 //! The filters on namespace, mount and secret.
 
 use crate::{
-    entry_mount::mount_accessor,
     invalid,
     mounts::{KnownMount, MountDirectory, join, namespace_path},
+    selected_paths::SelectedPaths,
 };
 use conclave_audit::{AuditEntry, NamedSubject, PlainRecord};
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_proto::{audit_gap::AuditGap, audit_search::AuditSelection, printed_name};
 use conclave_service::{keys::key_of_secret, operations::OperationError};
 use conclave_types::name::{FullName, SecretName, StorePath, matches_glob};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Where an entry's subject must be.
 #[derive(Clone, Default)]
@@ -18,11 +18,9 @@ pub(crate) struct LocationFilter {
     /// The stores of the selected mounts. `None`: any store.
     pub(crate) stores: Option<BTreeSet<StorePath>>,
     /// The namespaces that are selected as a whole.
-    namespaces: BTreeSet<String>,
-    /// The full paths of the selected mounts. They match Vault requests that are about no store, such as logins.
-    paths: Vec<String>,
-    /// The full paths of the other mounts that shared one of those, by accessor.
-    other_mount_paths: BTreeMap<String, Vec<String>>,
+    pub(crate) namespaces: BTreeSet<String>,
+    /// The paths of the selected mounts. They match the entries that are about no store, such as logins.
+    pub(crate) paths: SelectedPaths,
     /// The literal meaning of the filter on names.
     pub(crate) secret: Option<SecretFilter>,
     /// Its other meanings: for each mount that it starts with, the rest of it.
@@ -118,12 +116,10 @@ impl LocationFilter {
                     ));
                 }
                 notices.extend(mounts.iter().filter_map(history_notice).take(MOUNT_NOTICES_MAX));
-                for mount in &mounts {
-                    filter
-                        .paths
-                        .extend(mount.paths().map(|path| join(&mount.namespace, path)));
-                }
-                filter.other_mount_paths = other_mount_paths(&mounts, &filter.paths, directory);
+                let name = text.trim_matches('/');
+                let full_paths = full_paths_of(name, &namespaces);
+                let is_named = |mount: &KnownMount, path: &str| names_path(name, &full_paths, mount, path);
+                filter.paths = SelectedPaths::new(&mounts, is_named, directory);
                 let other_mounts = directory.mounts_with_unknown_paths().filter(|mount| {
                     may_have_had_path(mount, text, &namespaces)
                         && (mount.is_reportable() || filter.secret.is_none())
@@ -315,7 +311,7 @@ impl LocationFilter {
         })
     }
 
-    pub(crate) fn matches(&self, details: &PlainRecord) -> bool {
+    pub(crate) fn matches(&self, entry: &AuditEntry, details: &PlainRecord) -> bool {
         if details
             .named_subjects()
             .iter()
@@ -333,17 +329,11 @@ impl LocationFilter {
         if let Some(store) = store {
             return self.has_store(&store);
         }
-        details.asked.as_ref().is_some_and(|request| {
-            let namespace = request.namespace.as_deref().unwrap_or_default().trim_matches('/');
-            let path = join(namespace, &request.path) + "/";
-            let is_below = |mounts: &Vec<String>| mounts.iter().any(|mount| path.starts_with(mount));
-            let is_of_other_mount = || {
-                mount_accessor(details)
-                    .and_then(|accessor| self.other_mount_paths.get(accessor))
-                    .is_some_and(is_below)
-            };
-            self.namespaces.contains(namespace) || is_below(&self.paths) && !is_of_other_mount()
-        })
+        let is_in_namespace = details.asked.as_ref().is_some_and(|request| {
+            let namespace = request.namespace.as_deref().unwrap_or_default();
+            self.namespaces.contains(namespace.trim_matches('/'))
+        });
+        is_in_namespace || self.paths.matches(entry, details)
     }
 }
 
@@ -393,18 +383,15 @@ fn find_mounts(
     was_used: StoreProbe<'_>,
 ) -> Vec<KnownMount> {
     let name = text.trim_matches('/');
-    let full_paths: BTreeSet<String> = namespaces.iter().map(|namespace| join(namespace, name)).collect();
+    let full_paths = full_paths_of(name, namespaces);
     let is_named = |mount: &&KnownMount| {
-        if name.contains('*') {
-            return mount.is_reportable()
-                && namespaces.contains(&mount.namespace)
-                && mount
-                    .paths()
-                    .any(|path| matches_glob(name, path.trim_end_matches('/')));
-        }
-        mount
+        let has_path = mount
             .paths()
-            .any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
+            .any(|path| names_path(name, &full_paths, mount, path));
+        if name.contains('*') {
+            return has_path && mount.is_reportable() && namespaces.contains(&mount.namespace);
+        }
+        has_path
             || mount.has_accessor(name) && (namespaces.contains("") || namespaces.contains(&mount.namespace))
     };
     let candidates = match name.contains('*') {
@@ -424,23 +411,17 @@ fn find_mounts(
     mount.into_iter().collect()
 }
 
-/// The full paths of the mounts that are not selected but shared one of the selected mounts' `paths`, by accessor.
-fn other_mount_paths(
-    selected_mounts: &[KnownMount],
-    paths: &[String],
-    directory: &MountDirectory,
-) -> BTreeMap<String, Vec<String>> {
-    let accessors: BTreeSet<&String> = selected_mounts.iter().map(|mount| &mount.accessor).collect();
-    let mounts = paths
-        .iter()
-        .flat_map(|path| directory.with_overlapping_path(path));
-    mounts
-        .filter(|mount| !accessors.contains(&mount.accessor))
-        .map(|mount| {
-            let full_paths: Vec<_> = mount.paths().map(|path| join(&mount.namespace, path)).collect();
-            (mount.accessor.clone(), full_paths)
-        })
-        .collect()
+fn full_paths_of(name: &str, namespaces: &BTreeSet<String>) -> BTreeSet<String> {
+    namespaces.iter().map(|namespace| join(namespace, name)).collect()
+}
+
+/// Whether a filter on mounts names this path of a mount. `full_paths` has its [`full_paths_of`].
+fn names_path(name: &str, full_paths: &BTreeSet<String>, mount: &KnownMount, path: &str) -> bool {
+    let path = path.trim_end_matches('/');
+    match name.contains('*') {
+        true => matches_glob(name, path),
+        false => full_paths.contains(&join(&mount.namespace, path)),
+    }
 }
 
 /// Whether `text` may name a former path of the mount that is not recorded. A mount moves only within its namespace, and
@@ -480,6 +461,7 @@ fn history_notice(mount: &KnownMount) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::entry_mount::test_entry;
     use serde_json::{Value, json};
 
     fn resolve(selection: Value) -> Result<(Vec<String>, usize), String> {
@@ -610,13 +592,14 @@ mod tests {
             ("p/config", "info", "github organization old_1/r", &none, all),
             ("p/creds/old_1", "info", "database role old_1", &none, all),
         ] {
-            let details: PlainRecord = serde_json::from_value(json!({
-                "action": action, "api": "vault", "asked": {"operation": "update", "path": path},
-                "detail": detail, "format": 2, "identity": identity, "node": "n1",
-                "principal": "cn:ada", "remote": "192.0.2.7:4711", "request_id": "r-1",
-            }))
-            .unwrap();
-            let matching = selections.iter().filter(|(_, filter)| filter.matches(&details));
+            let request = json!({"operation": "update", "path": path});
+            let (entry, details) = test_entry(
+                action,
+                json!({"asked": request, "detail": detail, "identity": identity}),
+            );
+            let matching = selections
+                .iter()
+                .filter(|(_, filter)| filter.matches(&entry, &details));
             let mounts: Vec<_> = matching.map(|(mount, _)| *mount).collect();
             assert_eq!(mounts.join(" "), expected, "{path}: {detail}");
         }

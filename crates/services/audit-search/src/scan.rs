@@ -328,7 +328,10 @@ impl Scan<'_> {
         }
 
         let mut parts = plan.parts;
-        parts.retain(|part| self.selector.overlaps(part.bundle.first.time_ms, part.until_ms));
+        parts.retain(|part| {
+            selector.overlaps(part.bundle.first.time_ms, part.until_ms)
+                && selector.scan_since_ms() <= Some(part.until_ms)
+        });
         self.coverage.is_archive_used = !parts.is_empty();
         // The parts that start at or before the cursor.
         let started_parts = parts.partition_point(|part| part.bundle.first.key <= self.start);
@@ -428,7 +431,7 @@ impl Scan<'_> {
     fn index_filters(&mut self) -> io::Result<Vec<AuditFilter>> {
         let (actions, outcome) = (&self.selector.actions, self.selector.outcome);
         let base_filter = AuditFilter {
-            since_ms: self.selector.since_ms,
+            since_ms: self.selector.scan_since_ms(),
             until_ms: self.selector.until_ms,
             actions: actions.clone(),
             // Nearly all entries are `done`, so that index alone would cost more than it saves.

@@ -120,6 +120,13 @@ impl AuditSearch {
             names.is_ok_and(|names| !names.is_empty())
         };
         selector.location = LocationFilter::resolve(selection, &mounts, &was_used, &mut selector.notices)?;
+        // A filter on names matches no entry by its path.
+        if selection.mount.is_some() && selection.secret.is_none() {
+            selector
+                .location
+                .paths
+                .read_history(&self.cluster.view(), &keyring)?;
+        }
         selector.gaps = std::mem::take(&mut selector.location.moved_mounts);
         if let Some(text) = &selection.auth_mount {
             let names = find_auth_mounts(text, &mounts)?;

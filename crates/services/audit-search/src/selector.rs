@@ -125,7 +125,7 @@ impl Selector {
         self.matches_plaintext(entry.time_ms, entry.action, entry.outcome)
             && (key_match.location
                 || self.location.matches_all()
-                || details.is_some_and(|details| self.location.matches(details)))
+                || details.is_some_and(|details| self.location.matches(entry, details)))
             && self.principal.as_ref().is_none_or(has_principal)
             && self.identity.as_ref().is_none_or(has_identity)
             && self.matches_auth_mount(details)
@@ -140,6 +140,14 @@ impl Selector {
         self.since_ms.is_none_or(|since_ms| time_ms >= since_ms)
             && self.until_ms.is_none_or(|until_ms| time_ms < until_ms)
             && self.selects_kind(action, outcome)
+            && self.location.paths.may_match(time_ms, outcome)
+    }
+
+    /// The start of the part of the period in which entries can match.
+    pub(crate) fn scan_since_ms(&self) -> Option<u64> {
+        let until_ms = self.until_ms.unwrap_or(u64::MAX);
+        let start_ms = self.location.paths.start_ms();
+        self.since_ms.max(start_ms.map(|start_ms| start_ms.min(until_ms)))
     }
 
     /// Whether the period includes any time from `first_ms` through `last_ms`.

@@ -4,7 +4,7 @@ use super::{all_pages, reads, request};
 use conclave_client::Follower;
 use conclave_proto::{events::StreamRequest, messages::AuditListRequest};
 use conclave_testkit::{
-    TIMEOUT, TestCluster,
+    TIMEOUT, TestCluster, eventually,
     scaleway::{Scaleway, id},
     vault::Vault,
 };
@@ -130,6 +130,91 @@ async fn an_accessor_does_not_select_another_mounts_records_at_a_shared_path() {
             "{mount}"
         );
     }
+}
+
+/// The accessor of the mount that a route of `sys/mounts` or `sys/auth` shows.
+async fn accessor_at(root: &Vault, route: &str) -> String {
+    let mount = root.get(route).await.expect(200).json();
+    mount["data"]["accessor"]
+        .as_str()
+        .expect("an accessor")
+        .to_owned()
+}
+
+#[tokio::test]
+async fn an_accessor_selects_a_mounts_life_and_not_an_earlier_mounts_requests() {
+    let (cluster, root) = start().await;
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    let (stranger, _) = root.create_token(json!({"policies": ["default"]})).await;
+    for (namespace, table, path, engine) in [
+        ("", "sys/mounts/", "k", "kv-v2"),
+        ("eu/", "sys/mounts/", "k", "transit"),
+        ("", "sys/", "auth/u", "userpass"),
+    ] {
+        let route = format!("{namespace}{table}{path}");
+        let enable = async |probe: &str| {
+            root.post(&route, json!({"type": engine})).await.expect(204);
+            // This route is about no secret or key, so its entry has only the path.
+            stranger
+                .get(&format!("{namespace}{path}/{probe}"))
+                .await
+                .expect(403);
+            accessor_at(&root, &route).await
+        };
+        stranger
+            .get(&format!("{namespace}{path}/vacant"))
+            .await
+            .expect(403);
+        let earlier = enable("first").await;
+        root.delete(&route).await.expect(204);
+        // Changes within one millisecond cannot be told apart.
+        let deleted_ms = latest_entry_ms(&cluster).await;
+        eventually("the state time advances", TIMEOUT, async || {
+            let time_ms = latest_entry_ms(&cluster).await;
+            (time_ms > deleted_ms).then_some(()).ok_or(format!("{time_ms}"))
+        })
+        .await;
+        let later = enable("second").await;
+        let remount = json!({"from": path, "to": format!("{path}2")});
+        root.post(&format!("{namespace}sys/remount"), remount)
+            .await
+            .expect(200);
+
+        let full_path = format!("{namespace}{path}");
+        for (mount, expected_changes, has_first_probe) in [
+            (&earlier, "created deleted", true),
+            (&later, "created moved moved", false),
+            (&full_path, "created deleted created moved moved", true),
+        ] {
+            let mut search = request(json!({"mount": mount}));
+            search.newest_first = false;
+            let entries = all_pages(&cluster, search).await.expect("a search").entries;
+            let summaries = entries.iter().filter_map(|entry| entry.summary.as_deref());
+            let changes: Vec<_> = summaries
+                .filter_map(|summary| summary.split(' ').next())
+                .collect();
+            assert_eq!(changes.join(" "), expected_changes, "{mount}");
+            let has_probe = |probe: &str| {
+                let mut requests = entries.iter().filter_map(|entry| entry.entry.asked.as_ref());
+                requests.any(|request| request.path.ends_with(probe))
+            };
+            assert_eq!(has_probe("/vacant"), *mount == full_path, "{mount}");
+            // The earlier mount's search has the second too, because that may have been a slow request to it.
+            assert_eq!(
+                (has_probe("/first"), has_probe("/second")),
+                (has_first_probe, true),
+                "{mount}"
+            );
+        }
+    }
+}
+
+/// The time of the newest entry, which is that of this search.
+async fn latest_entry_ms(cluster: &TestCluster) -> u64 {
+    let mut search = request(json!({}));
+    (search.newest_first, search.limit) = (true, Some(1));
+    let page = cluster.client().audit_search(&search).await.expect("a search");
+    page.records[0].entry.time_ms
 }
 
 /// The directory of mounts is cached with the root namespace's records, which these changes need not touch.
