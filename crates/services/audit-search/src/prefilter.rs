@@ -3,12 +3,14 @@
 use crate::{
     caller::{IdentityFilter, PrincipalFilter},
     gaps::may_be_aggregated,
+    mounts::namespace_path,
     selector::{KeyMatch, Selector},
 };
 use conclave_audit::AuditEntry;
 use conclave_cluster::model::{Action, AuditRecord, NameHmac, NameKey, OutcomeKind};
 use conclave_proto::identity::AuditIdentity;
-use conclave_seal::Keyring;
+use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
+use conclave_types::name::StorePath;
 use std::{collections::HashSet, sync::OnceLock};
 
 /// A selector's filters as keyed hashes, and the hashes that one scan has found not to match.
@@ -21,10 +23,18 @@ pub(crate) struct Prefilter<'a> {
     pub(crate) principals: Option<HashSet<NameHmac>>,
     /// The principal that the identity filter names.
     pub(crate) identity_principal: Option<NameHmac>,
-    /// The namespace and store hashes of the mounts that are not selected. A search by name seldom needs them.
-    other_stores: OnceLock<HashSet<(NameHmac, NameHmac)>>,
+    /// A search by name seldom needs these.
+    stores: OnceLock<StoreHashes>,
     other_names: HashSet<NameKey>,
     other_principals: HashSet<NameHmac>,
+}
+
+/// The selected stores as keyed hashes. Their number does not depend on the mounts that are not selected.
+enum StoreHashes {
+    /// The namespace and store hashes of the selected mounts.
+    Only(HashSet<(NameHmac, NameHmac)>),
+    /// The hashes of the namespaces that are not selected.
+    Outside(HashSet<NameHmac>),
 }
 
 /// The maximum number of names, and of principals, that a scan remembers as not matching.
@@ -52,7 +62,7 @@ impl<'a> Prefilter<'a> {
                 }
                 _ => None,
             },
-            other_stores: OnceLock::new(),
+            stores: OnceLock::new(),
             other_names: HashSet::new(),
             other_principals: HashSet::new(),
         }
@@ -64,7 +74,7 @@ impl<'a> Prefilter<'a> {
         let is_move = record.action == Action::Move && record.outcome == OutcomeKind::Done;
         let key_match = self.key_match(record);
         let is_elsewhere = |key: NameKey| {
-            (!key_match.location && self.other_stores().contains(&(key.namespace, key.store)))
+            (!key_match.location && self.is_in_other_store(key))
                 || (!is_move && self.other_names.contains(&key))
         };
         // Any caller may have created the selected token.
@@ -123,16 +133,34 @@ impl<'a> Prefilter<'a> {
         }
     }
 
-    fn other_stores(&self) -> &HashSet<(NameHmac, NameHmac)> {
-        self.other_stores.get_or_init(|| {
-            let Some(stores) = self.selector.stores() else {
-                return HashSet::new();
+    fn is_in_other_store(&self, key: NameKey) -> bool {
+        // A request to any mount can change Conclave's own records.
+        key.namespace != SYSTEM_NAMESPACE
+            && match self.stores.get_or_init(|| self.hash_stores()) {
+                StoreHashes::Only(stores) => !stores.contains(&(key.namespace, key.store)),
+                StoreHashes::Outside(namespaces) => namespaces.contains(&key.namespace),
+            }
+    }
+
+    fn hash_stores(&self) -> StoreHashes {
+        let Some(stores) = self.selector.stores() else {
+            return StoreHashes::Outside(HashSet::new());
+        };
+        let namespaces = &self.selector.location.namespaces;
+        if namespaces.is_empty() {
+            let keys = stores.iter().map(|store| self.keyring.store_name_key(store));
+            return StoreHashes::Only(keys.map(|key| (key.namespace, key.store)).collect());
+        }
+        let homes = self.selector.mounts.homes().iter();
+        let other_homes = homes.filter(|home| !namespaces.contains(namespace_path(home)));
+        let hashes = other_homes.map(|home| {
+            let any_store = StorePath {
+                namespace: home.clone(),
+                store: StorePath::setec().store,
             };
-            let mounts = self.selector.mounts.iter();
-            let others = mounts.filter(|mount| mount.is_reportable() && !stores.contains(&mount.store));
-            let keys = others.map(|mount| self.keyring.store_name_key(&mount.store));
-            keys.map(|key| (key.namespace, key.store)).collect()
-        })
+            self.keyring.store_name_key(&any_store).namespace
+        });
+        StoreHashes::Outside(hashes.collect())
     }
 
     fn key_match(&self, record: &AuditRecord) -> KeyMatch {
