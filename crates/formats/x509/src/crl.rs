@@ -28,6 +28,11 @@ const REVOKED_ROOTS: &[u8] = &[
     0x2a, 0x86, 0x48, 0x86, 0xf7, 0x14, 0x01, 0xbe, 0x40, 0x93, 0x7a, 0x82, 0xd8, 0x3f, 0x83, 0xbc, 0x08,
     0x82, 0xeb, 0x08, 0x81, 0x93, 0x6f, 0x82, 0xd2, 0x7a, 0x87, 0xc0, 0x8c, 0x25, 0x8a, 0x8a, 0x5b, 0x01,
 ];
+/// [`PUBLISHER`] with the further arc 2.
+const UNCONFIRMED_IMPORT: &[u8] = &[
+    0x2a, 0x86, 0x48, 0x86, 0xf7, 0x14, 0x01, 0xbe, 0x40, 0x93, 0x7a, 0x82, 0xd8, 0x3f, 0x83, 0xbc, 0x08,
+    0x82, 0xeb, 0x08, 0x81, 0x93, 0x6f, 0x82, 0xd2, 0x7a, 0x87, 0xc0, 0x8c, 0x25, 0x8a, 0x8a, 0x5b, 0x02,
+];
 
 /// The entries of a new CRL, already encoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,6 +101,11 @@ impl CrlTemplate {
             .flat_map(SerialNumber::to_der)
             .collect();
         Extension::new(REVOKED_ROOTS, false, der::sequence(&[&integers]))
+    }
+
+    /// The private extension for [`Crl::has_unconfirmed_import`]. Verifiers ignore it.
+    pub fn unconfirmed_import_extension() -> Extension {
+        Extension::new(UNCONFIRMED_IMPORT, false, der::sequence(&[]))
     }
 
     pub fn prepare(
@@ -185,6 +195,8 @@ pub struct Crl {
     pub publisher: Option<Vec<u8>>,
     /// The issuer's own self-signed certificates that are revoked. An entry for the signer would invalidate the CRL.
     pub revoked_roots: Vec<SerialNumber>,
+    /// Whether its mount had imported the CA without the earlier revocations, so that it may lack those.
+    pub has_unconfirmed_import: bool,
     /// Whether it covers only some kinds of certificates or reasons.
     pub is_partial: bool,
     /// Whether it can list the certificates of other CAs.
@@ -261,6 +273,7 @@ impl Crl {
                 Some(value) => Reader::of_sequence(value)?.all(SerialNumber::read)?,
                 None => Vec::new(),
             },
+            has_unconfirmed_import: find(&extensions, UNCONFIRMED_IMPORT).is_some(),
             is_indirect: scope.contains(&der::primitive(4)),
             issuer,
             number: number.map(|(_, low_bits)| low_bits),

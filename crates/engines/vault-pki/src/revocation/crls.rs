@@ -5,7 +5,7 @@
 
 use super::{
     config::{self, CrlConfig},
-    history::History,
+    history::{self, History},
     lists, publisher, run_blocking,
 };
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     scope::Scope,
     signing::{compute, issuer_key, ms_to_seconds, seconds_to_ms},
 };
+use conclave_api::AppState;
 use conclave_certificates::{ListDraft, ListInfo, ListRequest, PublishedList, Revocation, SignedList};
 use conclave_jobs::JobSchedule;
 use conclave_key_algorithms::KeyError;
@@ -66,7 +67,7 @@ impl CrlPlan {
         force: bool,
     ) -> BoxFuture<'_, Result<Arc<PublishedList>, VaultError>> {
         async move {
-            let request = self.request(force)?;
+            let request = self.request(scope.app, force)?;
             let owner = Arc::new((self, scope.app.clone(), scope.caller.clone(), scope.mount.clone()));
             let sign = move |draft| {
                 let owner = owner.clone();
@@ -81,7 +82,7 @@ impl CrlPlan {
         .boxed()
     }
 
-    fn request(&self, force: bool) -> Result<ListRequest, VaultError> {
+    fn request(&self, app: &AppState, force: bool) -> Result<ListRequest, VaultError> {
         let (signer, config) = (&self.signer, &self.config);
         let (name, settings) = match self.base {
             Some(base) => (format!("{} delta", signer.list_name()), base.number.to_string()),
@@ -97,6 +98,10 @@ impl CrlPlan {
                 );
                 if let prefix @ 1.. = History::of(signer, config).number_prefix {
                     settings = format!("{settings} {prefix}");
+                }
+                // A confirmation must replace the CRL. Nodes of release 0.4 would keep replacing one with this setting.
+                if history::is_recorded(app) && history::unconfirmed_import_ms(signer, config).is_some() {
+                    settings.push_str(" unconfirmed");
                 }
                 (signer.list_name(), settings)
             }
@@ -143,7 +148,7 @@ impl CrlPlan {
         };
         let entries = run_blocking(move || encode_entries(&revocations, &signer.certificate)).await?;
         Ok(SignedList {
-            bytes: sign_crl(scope, &self.signer, template, entries).await?,
+            bytes: sign_crl(scope, &self.signer, &self.config, template, entries).await?,
             next_update_ms: Some(seconds_to_ms(next_update)),
             renew_ms: Some(seconds_to_ms(next_update - self.config.grace_s())),
         })
@@ -190,9 +195,16 @@ pub(super) fn push_entry(
 pub(super) async fn sign_crl(
     scope: Scope<'_>,
     issuer: &Issuer,
-    template: CrlTemplate,
+    config: &CrlConfig,
+    mut template: CrlTemplate,
     entries: CrlEntries,
 ) -> Result<Vec<u8>, VaultError> {
+    // Without this extension, importing the CRL would confirm revocations that no mount has.
+    if history::unconfirmed_import_ms(issuer, config).is_some() {
+        let extension = CrlTemplate::unconfirmed_import_extension();
+        template.extensions.retain(|other| other.oid != extension.oid);
+        template.extensions.push(extension);
+    }
     let kind = if template.delta_base.is_some() {
         "delta CRL"
     } else {
@@ -243,7 +255,7 @@ async fn due_plans(
         let Ok(plan) = CrlPlan::new(issuer, config) else {
             continue;
         };
-        let request = plan.request(false)?;
+        let request = plan.request(Scope::of_job(run).app, false)?;
         let due_ms = snapshot.list_due_ms(&request.name, &request.settings)?;
         if due_ms.is_some_and(|due_ms| run.is_due(due_ms))
             && lists::withholding_reason(&snapshot, issuer, config)?.is_none()

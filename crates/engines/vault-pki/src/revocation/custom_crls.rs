@@ -1,6 +1,7 @@
 //! `resign-crls` and `sign-revocation-list`: CRLs that the caller composes. They are not stored, and revoke nothing in the mount.
 
 use super::{
+    config::{self, CrlConfig},
     crls::{push_entry, sign_crl},
     run_blocking,
 };
@@ -177,7 +178,8 @@ async fn try_sign(call: &Call, template: CrlTemplate, entries: EntriesFn) -> Res
     issuer.check_usage(Usage::CrlSigning)?;
     let signer = issuer.clone();
     let entries = run_blocking(move || entries(&signer)).await?;
-    sign_crl(scope, &issuer, template, entries).await
+    let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
+    sign_crl(scope, &issuer, &config, template, entries).await
 }
 
 fn parse_template(fields: &Fields, now: i64) -> Result<CrlTemplate, VaultError> {

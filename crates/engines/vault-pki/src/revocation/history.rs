@@ -110,12 +110,13 @@ pub(super) fn precedes_import(crl: &Crl, issuer: &Issuer) -> bool {
         && crl.this_update < ms_to_seconds(calendar::to_date_ms(lists::created_ms(issuer)))
 }
 
-/// Records that the earlier revocations of these issuers are known. That can precede the import of their keys. The request
-/// has been authorized and audited.
-pub(super) async fn confirm(
+/// Raises the number prefix of these issuers and, if `is_complete`, records that their earlier revocations are known. That can
+/// precede the import of their keys. The request has been authorized and audited.
+pub(super) async fn record(
     scope: Scope<'_>,
     issuers: &[Issuer],
     number_prefix: u128,
+    is_complete: bool,
 ) -> Result<(), VaultError> {
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
     let updated = |issuer: &Issuer, config: &CrlConfig| {
@@ -123,7 +124,10 @@ pub(super) async fn confirm(
         // The newest time, so that deleting one of these does not look like another import.
         let times_ms = lists::equivalents(issuer).map(|other| other.created_ms);
         History {
-            confirmed_ms: times_ms.fold(history.confirmed_ms, u64::max),
+            confirmed_ms: match is_complete {
+                true => times_ms.fold(history.confirmed_ms, u64::max),
+                false => history.confirmed_ms,
+            },
             number_prefix: history.number_prefix.max(number_prefix),
         }
     };

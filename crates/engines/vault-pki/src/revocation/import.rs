@@ -42,6 +42,8 @@ const REMOVE_FROM_CRL: u8 = 8;
 const CERTIFICATE_HOLD: u8 = 6;
 const UNKNOWN_PUBLISHER: &str = "revocations may still be missing: several mounts have this CA, and the CRL does not name its own; \
      import the last CRL of each, and then confirm";
+const UNCONFIRMED_PUBLISHER: &str = "The mount that signed this CRL also lacked what the CA revoked before its import. Import the \
+     last CRL of the original CA too, or confirm that it revoked nothing.";
 
 const CRL: Field = field(
     "crl",
@@ -147,7 +149,7 @@ async fn confirm(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         scope.certificates().commit(scope.caller, batch).await?;
     }
     if only != "restore" {
-        history::confirm(scope, &issuers, 0).await?;
+        history::record(scope, &issuers, 0, true).await?;
     }
     status_response(&call, &fields.warnings(&[ISSUER_REF, ONLY])).await
 }
@@ -193,7 +195,13 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
                 .to_owned(),
         );
     } else if number.is_none() || !history::is_own(&crl, &issuer, publisher) {
-        history::confirm(scope, slice::from_ref(&issuer), number_prefix).await?;
+        let is_complete = !crl.has_unconfirmed_import;
+        history::record(scope, slice::from_ref(&issuer), number_prefix, is_complete).await?;
+        let is_in_doubt =
+            issuer.key().is_none() || history::unconfirmed_import_ms(&issuer, &config).is_some();
+        if !is_complete && is_in_doubt {
+            warnings.push(UNCONFIRMED_PUBLISHER.to_owned());
+        }
     }
     warnings.extend(history::import_warnings(scope, slice::from_ref(&issuer)).await?);
     let specs = lists::specs(scope.app, &issuer.authority, &config);

@@ -126,6 +126,36 @@ async fn a_mounts_own_crl_never_completes_the_revocations_of_an_imported_ca() {
 }
 
 #[tokio::test]
+async fn another_mounts_crl_completes_an_imported_ca_only_if_that_mount_was_complete() {
+    let (_cluster, root) = crate::engines::pki::start().await;
+    mount(&root, "source").await;
+    mount(&root, "twin").await;
+    let body = json!({"common_name": "root", "key_type": "ec", "ttl": "700h"});
+    let ca = call_at(&root, "source/root/generate/exported", body).await;
+    let bundle = json!({"pem_bundle": format!("{}\n{}", text(&ca["certificate"]), text(&ca["private_key"]))});
+    call(&root, "config/ca", bundle.clone()).await;
+    call_at(&root, "twin/config/ca", bundle).await;
+
+    let twin_crl = fetch(&root, "twin/crl/pem").await.expect(200).text();
+    let body = json!({"crl_number": 3_u64 << 61, "crls": [twin_crl]});
+    let resigned = call_at(&root, "twin/issuer/default/resign-crls", body).await;
+    for crl in [json!(twin_crl), resigned["crl"].clone()] {
+        let response = root.post("pki/crl/import", json!({"crl": crl})).await;
+        assert!(text(&response.expect(200).json()["warnings"][0]).contains("also lacked"));
+        assert_eq!(read(&root, "revocation-status").await["may_be_missing"], true);
+    }
+    // The numbers stay above the imported one nevertheless.
+    let own_crl = fetch(&root, "pki/crl/pem").await.expect(200).text();
+    let own_crl = conclave_x509::Crl::from_der(&der(&own_crl)).expect("it is a CRL");
+    assert_eq!(own_crl.number_prefix, 1);
+
+    call_at(&root, "twin/crl/confirm", json!({})).await;
+    let twin_crl = fetch(&root, "twin/crl/pem").await.expect(200).text();
+    call(&root, "crl/import", json!({"crl": twin_crl})).await;
+    assert_eq!(read(&root, "revocation-status").await["may_be_missing"], false);
+}
+
+#[tokio::test]
 async fn certificates_and_a_large_crl_move_to_another_mount() {
     let (_cluster, root) = crate::engines::pki::start().await;
     mount(&root, "source").await;
