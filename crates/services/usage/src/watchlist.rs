@@ -143,7 +143,7 @@ impl UsageSnapshot {
     /// names to tell.
     fn first_secret_ids(&self, stores: &StoreSet) -> Result<Option<Vec<SecretId>>, UsageError> {
         let (mut ids, mut name_count) = (Vec::<SecretId>::new(), 0);
-        self.storage.view.visit_name_keys(&stores.0, |secret| {
+        self.storage.view.visit_secrets_in(&stores.0, |secret| {
             name_count += 1;
             ids.extend(secret);
             ids.len() <= SCANNED_SECRETS_MAX && name_count <= SCANNED_NAMES_MAX

@@ -100,7 +100,7 @@ impl StateView {
 
     /// Passes the current secret of each name key in these stores to `visit`, until that returns false. A store is the HMACs of
     /// its namespace and name. Unlike [`Self::list_name_keys`], it needs no seek for a store that follows the previous one.
-    pub fn visit_name_keys(
+    pub fn visit_secrets_in(
         &self,
         stores: &BTreeSet<(NameHmac, NameHmac)>,
         mut visit: impl FnMut(Option<SecretId>) -> bool,
