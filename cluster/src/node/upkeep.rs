@@ -78,7 +78,8 @@ pub(super) async fn run(node: Arc<Inner>) {
 async fn is_new_cluster(node: &Inner) -> bool {
     let mut status = node.raft.status();
     let first_status = status.wait_for(|status| status.applied_index.is_some()).await;
-    first_status.is_ok_and(|status| status.applied_index < Some(NEW_CLUSTER_INDEX))
+    // After a crash, the state can be far behind the log.
+    first_status.is_ok_and(|status| status.last_log_index.max(status.applied_index) < Some(NEW_CLUSTER_INDEX))
 }
 
 impl Inner {

@@ -91,6 +91,38 @@ async fn a_cluster_that_is_busy_from_its_start_gets_its_configured_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restart_applies_no_configured_retention_to_an_old_cluster() {
+    let default_retention = Meta::default().retention;
+    let mut cluster = TestCluster::start_with(1, |options| {
+        (options.sync, options.audit_retention) = (false, default_retention);
+    })
+    .await;
+    for n in 0..1_100 {
+        let proposal = put(name_key_of(n), b"value");
+        cluster.node(0).propose(proposal, test_deadline()).await.unwrap();
+    }
+    cluster.options[0].audit_retention.limit_bytes = 1 << 20;
+    cluster.stop(0).await;
+    cluster.options[0].checkpoint_every = Duration::ZERO;
+    cluster.run(0).await;
+    // The leader's maintenance sets the retention before it saves roots.
+    let node = cluster.node(0);
+    let response = node.propose(put(name_key_of(1), b"value"), test_deadline()).await;
+    let (index, deadline) = (response.unwrap().index, test_deadline());
+    while node
+        .view()
+        .newest_roots(1)
+        .unwrap()
+        .pop()
+        .is_none_or(|(roots_index, _)| roots_index < index)
+    {
+        assert!(Instant::now() < deadline, "the leader saves no roots");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(node.view().meta().retention, default_retention);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_idle_leader_expires_the_retry_window() {
     let cluster = TestCluster::start(1).await;
     let node = cluster.node(0);
