@@ -189,7 +189,8 @@ impl Site {
 
 /// The state must be that from before the change, unless the undo lists something.
 fn undo_last_change(site: &mut Site, _: &mut Dice) -> Option<()> {
-    let change = site.history(json!({"limit": 1}))["changes"][0].take();
+    // History is empty after an upgrade, until the first change.
+    let change = site.history(json!({"limit": 1}))["changes"].get(0)?.clone();
     let [.., (before_ms, before), (after_ms, _)] = site.snapshots.as_slice() else {
         return None;
     };
