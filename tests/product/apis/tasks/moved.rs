@@ -669,6 +669,7 @@ async fn a_removal_without_an_accessor_fails_until_the_rules_that_followed_the_m
         for _ in 0..2 {
             let output = fixture.run_as(&fixture.root, &removal, 5).await;
             assert_contains(&output, "other rules in its policies allow m2//b/");
+            assert!(!output.contains("unchanged"), "{output}");
             assert_contains(&output, "any edited rules for its new path still give access");
         }
         let text = policy_text(&fixture, &policy).await;
@@ -693,12 +694,88 @@ async fn the_access_in_a_mount_that_the_caller_cannot_see_is_unknown() {
     let rules = ["sys/policies/acl/*", "identity/*", "secret/*"]
         .map(|path| format!(r#"path "{path}" {{ capabilities = ["read", "list", "update"] }}"#));
     let manager = fixture.token_with_policy("manager", &rules.join("\n")).await;
-    for (name, code) in [("a", 5), ("b", 0)] {
-        let removal = format!("team update {name} --revoke m//b/");
+    assert_contains(
+        &fixture.run_as(&manager, "team update a --revoke m//b/", 5).await,
+        "it is unknown whether team a keeps the access to m//b/",
+    );
+    let output = fixture.run_as(&manager, "team update b --revoke m//b/", 0).await;
+    assert!(!output.contains("in a moved mount"), "{output}");
+}
+
+#[tokio::test]
+async fn an_unrelated_rule_only_warns_while_a_mount_is_at_the_revoked_path() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    create_kv(&fixture, "shared").await;
+    for (noun, label, login) in [("team", "team", ""), ("app", "application", " --approle")] {
+        fixture
+            .run(&format!("{noun} create a --read m//b/ --read z/{login}"))
+            .await;
+        let policy = format!("{noun}-a");
+        let text = policy_text(&fixture, &policy)
+            .await
+            .replace("\"accessors\"", "\"ignored\"");
+        fixture.root.write_policy(&policy, &text).await;
+        append_rule(
+            &fixture,
+            &policy,
+            r#"path "shared/data/*" { capabilities = ["read"] }"#,
+        )
+        .await;
+        for _ in 0..2 {
+            assert_contains(
+                &fixture
+                    .run(&format!("{noun} update a --revoke m//b/ --if-exists"))
+                    .await,
+                &format!("it is unknown whether {label} a keeps the access to m//b/"),
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_granted_policy_and_another_engine_are_not_taken_for_a_moved_mount() {
+    let fixture = Fixture::start().await;
+    create_kv(&fixture, "m").await;
+    create_kv(&fixture, "shared").await;
+    create_mount(&fixture, "transit", "transit").await;
+    let rule = r#"path "shared/data/*" { capabilities = ["read"] }"#;
+    fixture.root.write_policy("shared", rule).await;
+    fixture
+        .run("team create a --read m//b/ --read z/ --policy shared")
+        .await;
+    append_rule(
+        &fixture,
+        "team-a",
+        r#"path "transit/encrypt/b" { capabilities = ["update"] }"#,
+    )
+    .await;
+    fixture.root.delete("sys/mounts/m").await.expect(204);
+    for _ in 0..2 {
+        let output = fixture.run("team update a --revoke m//b/ --if-exists").await;
+        assert!(!output.contains("in a moved mount"), "{output}");
+    }
+}
+
+#[tokio::test]
+async fn a_removal_names_the_parent_group_that_keeps_the_access() {
+    let fixture = Fixture::start().await;
+    let root = &fixture.root;
+    fixture.run("team create a --read a/ --read b/ --read z/").await;
+    root.write_policy("wide", r#"path "secret/data/b/*" { capabilities = ["read"] }"#)
+        .await;
+    let group = root.get("identity/group/name/team-a").await.json();
+    let parent = json!({"name": "eng", "policies": ["wide"], "member_group_ids": [group["data"]["id"]]});
+    root.post("identity/group", parent).await.expect(200);
+    let output = fixture.run("team update a --revoke a/").await;
+    assert!(!output.contains("parent group"), "{output}");
+    // The repetition finds an edited policy.
+    for _ in 0..2 {
         assert_contains(
-            &fixture.run_as(&manager, &removal, code).await,
-            &format!("it is unknown whether team {name} keeps the access to m//b/"),
+            &fixture.run("team update a --revoke b/ --if-exists").await,
+            "the members keep access to secret//b/ through the parent group eng",
         );
+        append_rule(&fixture, "team-a", OWN_RULE).await;
     }
 }
 

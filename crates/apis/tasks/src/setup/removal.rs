@@ -370,9 +370,12 @@ impl Removal {
             )
         }));
         for path in moved.unidentified.values() {
-            let [_, rows] = path.remaining(&access, &moved.kept);
+            let [_, rows] = path.remaining(&access, &moved.kept, &moved.mounts);
+            if rows.is_empty() {
+                continue;
+            }
             let clause = path.unknown_mount_clause(&setup.to_string(), &rows);
-            match rows.is_empty() {
+            match path.has_mount(&moved.mounts) {
                 true => warnings.push(clause),
                 false => remaining.push(clause),
             }

@@ -1,13 +1,13 @@
 //! Finds what is left of a revoked grant in the effective access of an edited team or application.
 //!
 //! An edit may have followed the grant's mount to another path. If that mount cannot be identified, the grant's name is searched for
-//! in every mount.
+//! in every mount. A match fails the removal only if no mount serves the grant at its path, because most mounts never move.
 
 use super::{
     Access, Grant, as_directory,
     effective::{EffectiveAccess, EffectiveRow},
 };
-use crate::printed_name;
+use crate::{kinds::EngineKind, printed_name};
 use std::collections::BTreeMap;
 
 /// The path at which the default mount starts.
@@ -16,6 +16,9 @@ const READ_OPERATIONS: [&str; 3] = ["read", "list", "read-metadata"];
 
 /// The paths of a setup's grants, by [`Access::key`].
 pub type GrantPaths = BTreeMap<String, GrantPath>;
+
+/// The type of each mount that the caller can see, by its path from the root namespace.
+pub type MountKinds = BTreeMap<String, String>;
 
 /// What a grant gives access to, whatever its level.
 pub struct GrantPath {
@@ -65,9 +68,35 @@ impl GrantPath {
             .any(|other| other.mount == self.mount && other.name == self.name)
     }
 
+    /// Whether a mount of a suitable type is at its path now.
+    pub fn has_mount(&self, mounts: &MountKinds) -> bool {
+        mounts
+            .get(&self.mount)
+            .is_some_and(|kind| self.is_served_by(kind))
+    }
+
+    fn is_served_by(&self, kind: &str) -> bool {
+        let Some(kind) = EngineKind::parse(kind) else {
+            return false;
+        };
+        let route = self.name.split('/').next().unwrap_or_default();
+        (self.may_be_kv && kind == EngineKind::Kv)
+            || kind.traits().use_routes.iter().any(|known| known.route == route)
+            || kind
+                .traits()
+                .credential_routes
+                .iter()
+                .any(|known| known.route == route)
+    }
+
     /// The names of the rows that may still give this access, except through the `kept` grants: those at its own path, and those
     /// in other mounts. If `kept` has this path, it was lowered, so reading is allowed.
-    pub fn remaining(&self, access: &EffectiveAccess, kept: &GrantPaths) -> [Vec<String>; 2] {
+    pub fn remaining(
+        &self,
+        access: &EffectiveAccess,
+        kept: &GrantPaths,
+        mounts: &MountKinds,
+    ) -> [Vec<String>; 2] {
         let (own_path, is_lowered) = (format!("{}{}", self.mount, self.name), self.is_in(kept));
         let is_revoked = |operation: &String| !(is_lowered && READ_OPERATIONS.contains(&operation.as_str()));
         let (mut own_rows, mut other_rows) = (Vec::new(), Vec::new());
@@ -75,7 +104,14 @@ impl GrantPath {
             if !row.operations.iter().any(is_revoked) || kept.values().any(|path| path.includes(row)) {
                 continue;
             }
-            if row.may_reach(&own_path) {
+            let path = format!("{}{}", row.mount, row.pattern);
+            let mut row_mounts = mounts
+                .iter()
+                .filter(|(mount, _)| path.starts_with(mount.as_str()));
+            if self.may_be_kv && row_mounts.any(|(_, kind)| !self.is_served_by(kind)) {
+                continue;
+            }
+            if may_match(&path, &own_path) {
                 own_rows.push(row.name.clone());
             } else if self.has_name_in(row) {
                 match row.mount.is_empty() && row.pattern.starts_with(&self.mount) {
@@ -89,17 +125,15 @@ impl GrantPath {
 
     /// The clause for a grant whose mount cannot be identified. `rows` are the [remaining](Self::remaining) ones in other mounts.
     pub fn unknown_mount_clause(&self, setup: &str, rows: &[String]) -> String {
-        let clause = format!(
-            "it is unknown whether {setup} keeps the access to {} in a moved mount",
-            self.printed()
-        );
-        match rows.is_empty() {
-            true => clause,
-            false => format!("{clause}: other rules in its policies allow {}", rows.join(", ")),
-        }
+        format!(
+            "it is unknown whether {setup} keeps the access to {} in a moved mount: other rules in its policies allow {}. If the \
+             mount was moved there, remove those rules; otherwise undo the edit, and give that access with --policy",
+            self.printed(),
+            rows.join(", ")
+        )
     }
 
-    fn printed(&self) -> String {
+    pub fn printed(&self) -> String {
         match self.may_be_kv {
             true => printed_name::with_mount(&self.mount, &self.name),
             false => format!("{}{}", self.mount, self.name.trim_end_matches('/')),
@@ -123,18 +157,17 @@ impl GrantPath {
 
     /// Whether the row would give this access if its mount were the grant's.
     fn has_name_in(&self, row: &EffectiveRow) -> bool {
-        let reaches = |mount: &str| row.may_reach(&format!("{mount}{}", self.name));
         if !row.mount.is_empty() {
             // The default mount at its first path is not one that was moved there.
             let is_default = row.mount == SECRET_MOUNT && printed_name::split(&row.name).is_none();
-            return self.may_be_kv && !is_default && reaches(&row.mount);
+            return self.may_be_kv && !is_default && may_match(&row.pattern, &self.name);
         }
         // Any leading segments of a path can be the mount. A bare wildcard counts only in KV, or every rule with one would match.
         !row.pattern.contains("sys/leases/")
             && row.pattern.match_indices('/').any(|(index, _)| {
                 let (start, rest) = row.pattern.split_at(index + 1);
                 let is_named = !(self.name.is_empty() || rest.starts_with(['*', '+']));
-                (is_named || (self.may_be_kv && start.ends_with("/data/"))) && may_reach(rest, &self.name)
+                (is_named || (self.may_be_kv && start.ends_with("/data/"))) && may_match(rest, &self.name)
             })
     }
 }
@@ -143,6 +176,15 @@ impl EffectiveRow {
     /// Whether it may allow something at this path from the root namespace, or below it.
     pub fn may_reach(&self, path: &str) -> bool {
         !self.operations.is_empty() && may_reach(&format!("{}{}", self.mount, self.pattern), path)
+    }
+}
+
+/// Like [`may_reach`], but a path without a final slash is one secret.
+fn may_match(pattern: &str, path: &str) -> bool {
+    match pattern.split_once(['*', '+']) {
+        _ if path.is_empty() || path.ends_with('/') => may_reach(pattern, path),
+        Some((start, _)) => path.starts_with(start),
+        None => pattern == path,
     }
 }
 
@@ -181,7 +223,8 @@ mod tests {
             ..EffectiveAccess::default()
         };
         let kept = GrantPath::of_setup("", &[entry("m/", "a/"), entry("kept/", "b/")], &[]);
-        revoked.remaining(&access, &kept).map(|rows| rows.len())
+        let mounts = MountKinds::from([("transit/".to_owned(), "transit".to_owned())]);
+        revoked.remaining(&access, &kept, &mounts).map(|rows| rows.len())
     }
 
     #[test]
@@ -189,6 +232,7 @@ mod tests {
         let prefix = GrantPath::of_entry("", &entry("m/", "b/"));
         let key = GrantPath::of_use("", "t/encrypt/k");
         let lowered = GrantPath::of_entry("", &entry("m/", "a/"));
+        let secret = GrantPath::of_entry("", &entry("m/", "s"));
         for (revoked, mount, pattern, expected) in [
             (&prefix, "m/", "*", [1, 0]),
             (&prefix, "", "m/data/b/*", [1, 0]),
@@ -201,6 +245,10 @@ mod tests {
             (&prefix, "kept/", "b/*", [0, 0]),
             (&prefix, "", "kept/data/b/*", [0, 0]),
             (&prefix, "", "transit/*", [0, 0]),
+            (&prefix, "", "transit/encrypt/b", [0, 0]),
+            (&secret, "m/", "s*", [1, 0]),
+            (&secret, "m/", "s/x", [0, 0]),
+            (&secret, "m2/", "s", [0, 1]),
             (&key, "", "t2/encrypt/*", [0, 1]),
             (&key, "", "t2/encrypt/other", [0, 0]),
             (&key, "m2/", "*", [0, 0]),

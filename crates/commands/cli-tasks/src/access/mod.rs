@@ -6,7 +6,7 @@ mod policies;
 mod repair;
 
 pub(crate) use missing_mounts::Setup;
-pub(crate) use policies::require_gone;
+pub(crate) use policies::UpdatedSetup;
 pub(crate) use repair::Repair;
 
 use crate::removal::OnAbsent;

@@ -1,44 +1,47 @@
 //! Checks whether the access that `--revoke` names remains through a policy.
 
 use super::{AccessChange, PrefixNames, Setup, full_path, without_level};
-use conclave_cli_connection::vault::{VaultRequest, VaultSession};
+use conclave_cli_connection::{
+    location,
+    vault::{VaultRequest, VaultSession},
+};
 use conclave_cli_io::CliError;
 use conclave_proto::tasks::{
-    AUDIT_PATH, Access, AccessLevel, Grant, SetupState, as_directory,
+    AUDIT_PATH, Access, AccessLevel, Grant, SetupState, TaskReport, as_directory,
     effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, TokenQuery},
-    remaining::{GrantPath, SECRET_MOUNT},
+    remaining::{GrantPath, GrantPaths, MountKinds, SECRET_MOUNT},
 };
-use serde_json::json;
+use serde_json::{Value, json};
+
+/// A team or an application after an update.
+pub(crate) struct UpdatedSetup<'a> {
+    /// The path of its group or role.
+    pub(crate) holder_path: String,
+    pub(crate) access: &'a [Access],
+    pub(crate) grants: &'a [Grant],
+    pub(crate) report: &'a TaskReport,
+}
 
 impl AccessChange {
-    /// Whether it revokes something, and `access` certainly has none of that.
+    /// Whether it revokes something, and `access` certainly has no such policy or audit access. Paths are checked
+    /// [after the update](Self::check_remaining).
     pub(crate) fn is_gone(&self, names: &PrefixNames, access: &EffectiveAccess) -> bool {
         let Some(rows) = access.rows.as_ref().filter(|_| access.unknown.is_empty()) else {
             return false;
         };
-        let lacks = |path: &str| {
-            let path = as_directory(&names.namespace) + path;
-            !rows.iter().any(|row| row.may_reach(&path))
-        };
-        let is_gone = |text: &String| match text.split_once(' ') {
-            Some(("policy", name)) => !access.policies.contains(name),
-            Some(("use", path)) => lacks(path),
-            _ if *text == names.describe_grant(&Grant::Auditor {}) => lacks(AUDIT_PATH),
-            _ => {
-                let entry = self
-                    .grants
-                    .entry(names, without_level(text).unwrap_or(text), AccessLevel::Read);
-                entry.is_ok_and(|entry| lacks(&full_path(&names.directory(&entry))))
+        let audit_path = as_directory(&names.namespace) + AUDIT_PATH;
+        let is_gone = |text: &String| match text.strip_prefix("policy ") {
+            Some(name) => !access.policies.contains(name),
+            None => {
+                *text != names.describe_grant(&Grant::Auditor {})
+                    || !rows.iter().any(|row| row.may_reach(&audit_path))
             }
         };
         !self.revoke.is_empty() && self.revoke.iter().all(is_gone)
     }
 
-    /// What `--revoke` names and an edited setup no longer has. The node checks only the grants that a request takes away.
-    pub(crate) fn absent_paths(&self, names: &PrefixNames, setup: &Setup<'_>) -> Vec<GrantPath> {
-        if setup.status.state != SetupState::Edited {
-            return Vec::new();
-        }
+    /// The paths that `--revoke` names, except those of the `kept` grants.
+    fn revoked_paths(&self, names: &PrefixNames, kept: &GrantPaths) -> Vec<GrantPath> {
         let path_of = |text: &String| {
             let option = match text.split_once(' ') {
                 Some(("use", path)) => return Some(GrantPath::of_use(&names.namespace, path)),
@@ -54,9 +57,59 @@ impl AccessChange {
             };
             Some(GrantPath::of_entry(&names.namespace, &entry))
         };
-        let granted = GrantPath::of_setup(&names.namespace, setup.access, setup.grants);
         let paths = self.revoke.iter().filter_map(path_of);
-        paths.filter(|path| !path.is_in(&granted)).collect()
+        paths.filter(|path| !path.is_in(kept)).collect()
+    }
+
+    /// Warns if a parent group still gives a revoked path. Fails if edits give one that `old` already lacked, because the node checks
+    /// only the grants that a request takes away. Call it before printing the report, whose warnings it prints if it fails.
+    pub(crate) async fn check_remaining(
+        &self,
+        session: &VaultSession,
+        names: &PrefixNames,
+        old: &Setup<'_>,
+        new: &UpdatedSetup<'_>,
+    ) -> Result<(), CliError> {
+        let kept = GrantPath::of_setup(&names.namespace, new.access, new.grants);
+        let mut paths = self.revoked_paths(names, &kept);
+        if paths.is_empty() || new.report.dry_run {
+            return Ok(());
+        }
+        let holder = read(session, &new.holder_path).await;
+        for id in strings(&holder["parent_group_ids"]) {
+            warn_of_parent(session, &id, &paths, &kept).await;
+        }
+        let granted = GrantPath::of_setup(&names.namespace, old.access, old.grants);
+        paths.retain(|path| !path.is_in(&granted));
+        if paths.is_empty() || old.status.state != SetupState::Edited {
+            return Ok(());
+        }
+        let mut policies = strings(holder.get("token_policies").unwrap_or(&holder["policies"]));
+        // A granted policy is no edit.
+        policies.retain(|name| !new.grants.contains(&Grant::Policy { name: name.clone() }));
+        let query = AccessQuery {
+            tokens: [TokenQuery {
+                policies,
+                entity: None,
+            }]
+            .into(),
+            ..AccessQuery::default()
+        };
+        let access = match holder.is_null() {
+            true => EffectiveAccess::default(),
+            false => evaluate(session, &query).await,
+        };
+        let remaining = remaining_access(session, names, old, &access, &paths, &kept).await;
+        if remaining.is_empty() {
+            return Ok(());
+        }
+        for warning in &new.report.warnings {
+            session.warn(warning);
+        }
+        Err(CliError::Invalid(format!(
+            "the grant is revoked, but {}",
+            remaining.join("; and ")
+        )))
     }
 
     /// A policy that the command names again remains on purpose. One that the caller may not read does not block the removal.
@@ -116,12 +169,7 @@ impl AccessChange {
                 paths: probes.iter().map(|(_, path, _)| path.clone()).collect(),
                 ..AccessQuery::default()
             };
-            let request = VaultRequest::write(ACCESS_PATH, &json!({ "query": query })).idempotent();
-            let result = session
-                .send(request)
-                .await
-                .and_then(|response| response.data::<EffectiveAccess>());
-            let capabilities = result.unwrap_or_default().capabilities;
+            let capabilities = evaluate(session, &query).await.capabilities;
             for (line, path, level) in &probes {
                 let Some(allowed) = capabilities.get(path) else {
                     session.warn(&format!(
@@ -150,25 +198,77 @@ impl AccessChange {
     }
 }
 
-/// Fails if edits still give access to the [absent paths](AccessChange::absent_paths). `setup` and `access` are from after the update.
-pub(crate) fn require_gone(
+/// The result has no rows if the request fails.
+async fn evaluate(session: &VaultSession, query: &AccessQuery) -> EffectiveAccess {
+    let request = VaultRequest::write(ACCESS_PATH, &json!({ "query": query })).idempotent();
+    let result = session.send(request).await;
+    result
+        .and_then(|response| response.data::<EffectiveAccess>())
+        .unwrap_or_default()
+}
+
+/// The data at a path, or null if the request fails.
+async fn read(session: &VaultSession, path: &str) -> Value {
+    let result = session.send_quietly(VaultRequest::read(path)).await;
+    result
+        .and_then(|response| response.data::<Value>())
+        .unwrap_or_default()
+}
+
+fn strings(value: &Value) -> Vec<String> {
+    serde_json::from_value(value.clone()).unwrap_or_default()
+}
+
+/// A parent group's access is not the team's own, so it does not fail a removal.
+async fn warn_of_parent(session: &VaultSession, id: &str, paths: &[GrantPath], kept: &GrantPaths) {
+    let parent = read(session, &format!("identity/group/id/{id}")).await;
+    let name = parent["name"].as_str();
+    let query = AccessQuery {
+        group: name.map(str::to_owned),
+        ..AccessQuery::default()
+    };
+    let access = evaluate(session, &query).await;
+    let label = format!("through the parent group {}", name.unwrap_or(id));
+    for path in paths {
+        let ([rows, _], printed) = (path.remaining(&access, kept, &MountKinds::new()), path.printed());
+        if !rows.is_empty() {
+            session.warn(&format!("the members keep access to {printed} {label}"));
+        } else if name.is_none() || access.rows.is_none() || !access.unknown.is_empty() {
+            session.warn(&format!(
+                "it is unknown whether the members keep access to {printed} {label}"
+            ));
+        }
+    }
+}
+
+/// The access to `paths` that edits still give, one clause each. `setup` is from before the update.
+async fn remaining_access(
     session: &VaultSession,
     names: &PrefixNames,
     setup: &Setup<'_>,
-    access: Option<&EffectiveAccess>,
+    access: &EffectiveAccess,
     paths: &[GrantPath],
-) -> Result<(), CliError> {
-    let label = format!("{} {}", setup.command, setup.name);
-    let Some(access) = access.filter(|access| access.rows.is_some()) else {
+    kept: &GrantPaths,
+) -> Vec<String> {
+    let label = match setup.command {
+        "app" => format!("application {}", setup.name),
+        command => format!("{command} {}", setup.name),
+    };
+    if access.rows.is_none() || !access.unknown.is_empty() {
         session.warn(&format!(
             "it is unknown whether {label} keeps the access through an edit"
         ));
-        return Ok(());
-    };
-    let (top, kept) = (
-        as_directory(&names.namespace),
-        GrantPath::of_setup(&names.namespace, setup.access, setup.grants),
-    );
+    }
+    let mounts = session
+        .client()
+        .mounts(session.namespace())
+        .await
+        .unwrap_or_default();
+    let mounts: MountKinds = mounts
+        .into_iter()
+        .map(|mount| (location::full_path(&mount), mount.kind))
+        .collect();
+    let top = as_directory(&names.namespace);
     // A revoked grant's accessor is forgotten, so only another grant in its mount can show that the mount is still at its path.
     let is_in_place = |mount: &str| {
         let object_path = format!(
@@ -188,25 +288,19 @@ pub(crate) fn require_gone(
     };
     let mut remaining = Vec::new();
     for path in paths {
-        let [own_rows, other_rows] = path.remaining(access, &kept);
+        let [own_rows, other_rows] = path.remaining(access, kept, &mounts);
         if !own_rows.is_empty() {
             remaining.push(format!(
                 "{label} keeps access to {} through other rules in its policies",
                 own_rows.join(", ")
             ));
-        } else if !is_in_place(&path.mount) {
+        } else if !other_rows.is_empty() && !is_in_place(&path.mount) {
             let clause = path.unknown_mount_clause(&label, &other_rows);
-            match other_rows.is_empty() {
+            match path.has_mount(&mounts) {
                 true => session.warn(&clause),
                 false => remaining.push(clause),
             }
         }
     }
-    match remaining.is_empty() {
-        true => Ok(()),
-        false => Err(CliError::Invalid(format!(
-            "the grant is revoked, but {}",
-            remaining.join("; and ")
-        ))),
-    }
+    remaining
 }

@@ -4,7 +4,7 @@ mod login;
 mod secret_id;
 
 use crate::{
-    access::{AccessArgs, AccessChange, PrefixNames, RequestedAccess, Setup, require_gone},
+    access::{AccessArgs, AccessChange, PrefixNames, RequestedAccess, Setup, UpdatedSetup},
     cluster_addresses,
     input_files::read_secret,
     people::roles,
@@ -291,15 +291,7 @@ impl AppChange {
         }
         self.options
             .write(session, &names, access, login, Some((self, &app)), format)
-            .await?;
-        let absent_paths = self.access.absent_paths(&names, &as_setup(&app));
-        if absent_paths.is_empty() || self.options.dry_run {
-            return Ok(());
-        }
-        let app = find(session, name).await?.app;
-        let role = roles::role_of(session, &app).await.ok();
-        let access = role.and_then(|role| role.live.effective_access);
-        require_gone(session, &names, &as_setup(&app), access.as_ref(), &absent_paths)
+            .await
     }
 }
 
@@ -397,7 +389,27 @@ impl AppOptions {
             snippets(session, &result.details),
         ];
         paragraphs.extend(result.check.as_ref().map(|check| describe_check(check, names)));
-        print_result(&result, &result.report, format, paragraphs)?;
+        let mut outcome = Ok(());
+        if let Some((change, app)) = update {
+            let settings = &result.details.app.settings;
+            let updated = UpdatedSetup {
+                holder_path: format!("auth/{}/role/{}", settings.auth_path.trim_matches('/'), app.name),
+                access: &settings.access,
+                grants: &settings.grants,
+                report: &result.report,
+            };
+            outcome = Box::pin(
+                change
+                    .access
+                    .check_remaining(session, names, &as_setup(app), &updated),
+            )
+            .await;
+        }
+        // No later response has a new secret ID.
+        if outcome.is_ok() || result.secret_id.is_some() {
+            print_result(&result, &result.report, format, paragraphs)?;
+        }
+        outcome?;
         result.check.as_ref().map_or(Ok(()), require_passed)
     }
 }

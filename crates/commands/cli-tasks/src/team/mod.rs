@@ -3,7 +3,7 @@
 mod members;
 
 use crate::{
-    access::{AccessArgs, AccessChange, PrefixNames, Repair, Setup, require_gone},
+    access::{AccessArgs, AccessChange, PrefixNames, Repair, Setup, UpdatedSetup},
     effective,
     removal::{OnAbsent, Removal, SetupKind, warn_of_widening},
     report::{
@@ -142,7 +142,8 @@ impl TeamCommand {
                 let names = PrefixNames::of(session).await;
                 let mut request = options.request(Vec::new(), &[]);
                 (request.access, request.grants) = access.entries(&names)?;
-                write(session, "teams/add", &request, &names, format).await
+                let result: TeamResult = run_task(session, "teams/add", &request).await?;
+                print_team(&result, &names, format)
             }
             Self::Update { change, if_exists } => change.run(session, if_exists.into(), format).await,
             Self::Change(change) => change.run(session, OnAbsent::SucceedIfRepeated, format).await,
@@ -241,8 +242,7 @@ impl TeamChange {
                 .effective_access
                 .as_ref()
                 .is_some_and(|access| self.access.is_gone(&names, access));
-        let absent_paths = self.access.absent_paths(&names, &as_setup(&team));
-        request.revision = Some(team.status.revision);
+        request.revision = Some(team.status.revision.clone());
         if takes_away && !request.dry_run {
             warn_of_widening(
                 session,
@@ -254,13 +254,19 @@ impl TeamChange {
             )
             .await;
         }
-        write(session, "teams/change", &request, &names, format).await?;
-        if absent_paths.is_empty() || request.dry_run {
-            return Ok(());
-        }
-        let team = find(session, &options.name).await?;
-        let access = team.effective_access.as_ref();
-        require_gone(session, &names, &as_setup(&team), access, &absent_paths)
+        let result: TeamResult = run_task(session, "teams/change", &request).await?;
+        let updated = UpdatedSetup {
+            holder_path: format!("identity/group/name/team-{}", team.name),
+            access: &result.team.settings.access,
+            grants: &result.team.settings.grants,
+            report: &result.report,
+        };
+        Box::pin(
+            self.access
+                .check_remaining(session, &names, &as_setup(&team), &updated),
+        )
+        .await?;
+        print_team(&result, &names, format)
     }
 }
 
@@ -343,16 +349,9 @@ async fn find(session: &VaultSession, name: &str) -> Result<teams::Team, CliErro
     .await
 }
 
-async fn write(
-    session: &VaultSession,
-    route: &str,
-    request: &TeamRequest,
-    names: &PrefixNames,
-    format: Format,
-) -> Result<(), CliError> {
-    let result: TeamResult = run_task(session, route, request).await?;
+fn print_team(result: &TeamResult, names: &PrefixNames, format: Format) -> Result<(), CliError> {
     print_result(
-        &result,
+        result,
         &result.report,
         format,
         vec![describe(&result.team, names)],

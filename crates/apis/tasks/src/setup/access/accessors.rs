@@ -10,8 +10,8 @@ use conclave_proto::{
     kinds::EngineKind,
     mount_query::MountQuery,
     tasks::{
-        Access, AccessLevel, Grant,
-        remaining::{GrantPath, GrantPaths, SECRET_MOUNT},
+        Access, AccessLevel, Grant, as_directory,
+        remaining::{GrantPath, GrantPaths, MountKinds, SECRET_MOUNT},
     },
     views::DEFAULT_ACCESSOR,
 };
@@ -38,6 +38,7 @@ pub(crate) struct MovedGrants {
     /// The revoked or lowered grants that have no accessor, or whose mount is deleted or hidden from the caller.
     pub(crate) unidentified: GrantPaths,
     pub(crate) kept: GrantPaths,
+    pub(crate) mounts: MountKinds,
 }
 
 impl Target {
@@ -113,13 +114,8 @@ impl KvMounts {
     ) -> Result<MovedGrants, TaskError> {
         let old = &grants[0];
         let mut mounts = Self::find(api, &mut Permissions::default(), &old.access, &old.grants).await?;
-        let mut query = MountQuery::default().with_accessor(DEFAULT_ACCESSOR);
-        for accessor in policy.record.iter().flat_map(|record| record.accessors.values()) {
-            query = query.with_accessor(accessor);
-        }
-        mounts
-            .engines
-            .extend(Self::list(api, &query.route()).await?.engines);
+        let all_mounts = Self::list(api, &MountQuery::default().route()).await?;
+        mounts.engines.extend(all_mounts.engines);
         let has_default = mounts
             .engines
             .get(SECRET_MOUNT)
@@ -136,10 +132,15 @@ impl KvMounts {
             true => Default::default(),
             false => moved.map(|side| mounts.rules(&side.access, &side.grants)),
         };
+        let top = as_directory(api.namespace());
+        let engines = mounts.engines.into_iter();
         Ok(MovedGrants {
             rules,
             unidentified,
             kept,
+            mounts: engines
+                .map(|(path, engine)| (format!("{top}{path}"), engine.kind))
+                .collect(),
         })
     }
 
