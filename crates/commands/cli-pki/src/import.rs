@@ -5,7 +5,7 @@ use crate::{
     Engine, Mount, MountArgs,
     ca_files::CaFiles,
     published::list_issuers,
-    revocation::{read_lists, send_list, withheld_issuers},
+    revocation::{read_lists, read_status, send_list, withheld_issuers},
 };
 use clap::{ArgGroup, Args};
 use conclave_cli_connection::vault::VaultRequest;
@@ -166,7 +166,7 @@ impl Import {
 
     async fn check_mount(&self, mount: &Mount<'_>, ca: &Certificate) -> Result<(), CliError> {
         // An old CRL or a confirmation would also end the doubt about a restore.
-        if !withheld_issuers(mount).await?.is_empty() {
+        if !withheld_issuers(read_status(mount).await?).is_empty() {
             return Err(CliError::Other(format!(
                 "{mount} withholds a CRL; run `conclave pki revocation settle` first"
             )));
@@ -207,7 +207,8 @@ impl Import {
             .collect();
         write_quietly(mount, "issuers/import/cert", json!({"pem_bundle": chain_pem})).await?;
         for crl in crls {
-            revocations += send_list(mount, Engine::Pki, crl).await?.import.entries;
+            let response = send_list(mount, Engine::Pki, crl, |warning| session.warn(warning)).await?;
+            revocations += response.import.entries;
         }
         if self.nothing_revoked {
             write_quietly(mount, "crl/confirm", json!({"issuer_ref": id, "only": "import"})).await?;

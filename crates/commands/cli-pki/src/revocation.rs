@@ -16,6 +16,7 @@ use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
+    collections::HashSet,
     fs::File,
     io::Read,
     path::{Path, PathBuf},
@@ -34,6 +35,11 @@ pub(crate) struct ImportResponse {
     /// The mount has added its entries, but did not publish it.
     #[serde(default)]
     pub(crate) is_foreign: bool,
+    /// The CRL is no longer withheld. Revocations from before its CA's import can still be missing.
+    #[serde(default)]
+    settled_restore: bool,
+    #[serde(default)]
+    issuer_id: String,
 }
 
 /// Check and complete revocations after a restore, a failover or a CA's import
@@ -139,18 +145,18 @@ impl SingleMountAction {
     }
 }
 
-async fn read_status(mount: &Mount<'_>) -> Result<RevocationStatus, CliError> {
+pub(crate) async fn read_status(mount: &Mount<'_>) -> Result<RevocationStatus, CliError> {
     let request = VaultRequest::read(&mount.route("revocation-status"));
     mount.session.send(request).await?.data()
 }
 
 /// The issuer of each list that is in doubt after a restore. That of a KRL is empty.
-pub(crate) async fn withheld_issuers(mount: &Mount<'_>) -> Result<Vec<String>, CliError> {
-    let lists = read_status(mount).await?.lists.into_iter();
-    Ok(lists
+pub(crate) fn withheld_issuers(status: RevocationStatus) -> Vec<String> {
+    let lists = status.lists.into_iter();
+    lists
         .filter(|list| list.restore_time.is_some())
         .map(|list| list.issuer)
-        .collect())
+        .collect()
 }
 
 async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> {
@@ -196,6 +202,7 @@ pub(crate) async fn send_list(
     mount: &Mount<'_>,
     engine: Engine,
     list: &[u8],
+    mut warn: impl FnMut(&str),
 ) -> Result<ImportResponse, CliError> {
     let (field, text) = (engine.list(), BASE64_STANDARD.encode(list));
     let request = VaultRequest::write(&mount.route(&format!("{field}/import")), &json!({ field: text }));
@@ -204,7 +211,7 @@ pub(crate) async fn send_list(
     for warning in response.warnings() {
         // `settle` gives a CRL to every mount with its CA, so it expects that objection.
         if !data.is_foreign || data.import.warning.as_ref() != Some(&warning) {
-            mount.session.warn(&warning);
+            warn(&warning);
         }
     }
     Ok(data)
@@ -212,8 +219,9 @@ pub(crate) async fn send_list(
 
 async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) -> Result<(), CliError> {
     let (mut is_complete, mut withheld, mut rejection) = (true, Vec::new(), None);
+    let mut settled_issuers = HashSet::new();
     for list in read_lists(engine, path)? {
-        let response = match send_list(mount, engine, &list).await {
+        let response = match send_list(mount, engine, &list, |warning| format.warn(warning)).await {
             // The restore may have lost one of the file's issuers.
             Err(error) if matches!(error.client_error(), Some(ClientError::Invalid(_))) => {
                 rejection = rejection.or(Some(error));
@@ -228,10 +236,17 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
             format.warn(warning);
         }
         withheld = response.withheld_issuers;
-        is_complete &= !result.may_be_missing;
-        format.print(&result, || {
+        let (mut json, mut state) = (json!(result), "");
+        if response.settled_restore {
+            json["settled_restore"] = json!(true);
+            state = " The restore is settled for this CRL.";
+            settled_issuers.insert(response.issuer_id.clone());
+        }
+        // A restore's procedure must not fail for what the mount lacked before it.
+        is_complete &= !result.may_be_missing || settled_issuers.contains(&response.issuer_id);
+        format.print(&json, || {
             format!(
-                "Entries in the list: {}. Added to {mount}: {}.",
+                "Entries in the list: {}. Added to {mount}: {}.{state}",
                 result.entries, result.added
             )
         })?;
@@ -248,7 +263,7 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
     match is_complete {
         true => Ok(()),
         false => Err(CliError::Other(format!(
-            "revocations may still be missing; import a newer list, or run `{}`",
+            "revocations may still be missing; import the list that has them, or run `{}`",
             mount.command("revocation confirm")
         ))),
     }

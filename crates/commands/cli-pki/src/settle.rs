@@ -5,7 +5,7 @@ use crate::{
     krl::{KRL_MAGIC, MountKrl},
     published::{id_of, list_signers},
     read_start,
-    revocation::{read_lists, send_list, withheld_issuers},
+    revocation::{read_lists, read_status, send_list, withheld_issuers},
     revoke::{NAMESPACES_MAX, read_certificate},
 };
 use clap::Args;
@@ -72,6 +72,8 @@ struct Outcome {
     lists: u64,
     added: u64,
     confirmed: bool,
+    /// Whether an imported CA's earlier revocations are unknown, which `--confirm-rest` does not change.
+    unknown_before_import: bool,
     /// The issuers whose lists are still withheld. `None`: unknown, after an error.
     withheld: Option<Vec<String>>,
 }
@@ -193,6 +195,7 @@ async fn find_mounts(session: &VaultSession, problems: &mut Vec<String>) -> Resu
                 lists: 0,
                 added: 0,
                 confirmed: false,
+                unknown_before_import: false,
                 withheld: None,
             });
         }
@@ -282,6 +285,12 @@ impl Outcome {
             true => signers(&self.open(session)).await?,
             false => Vec::new(),
         };
+        let (path, mut printed) = (self.mount.clone(), HashSet::new());
+        let mut warn = |warning: &str| {
+            if printed.insert(warning.to_owned()) {
+                session.warn(&format!("{path}: {warning}"));
+            }
+        };
         let mut unsettled = Vec::new();
         for (index, list) in lists.iter_mut().enumerate() {
             let signer = match &list.crl {
@@ -292,7 +301,7 @@ impl Outcome {
             if signer.is_none() {
                 continue;
             }
-            let result = send_list(&self.open(session), engine, &list.bytes).await;
+            let result = send_list(&self.open(session), engine, &list.bytes, &mut warn).await;
             match result {
                 Ok(response) => {
                     list.is_imported = true;
@@ -315,11 +324,12 @@ impl Outcome {
         let mut seen_signers = HashSet::new();
         for (index, signer) in unsettled.into_iter().rev() {
             if !seen_signers.insert(signer) {
-                send_list(&self.open(session), engine, &lists[index].bytes).await?;
+                send_list(&self.open(session), engine, &lists[index].bytes, &mut warn).await?;
             }
         }
-        let issuers = withheld_issuers(&self.open(session)).await?;
-        self.withheld = Some(issuers);
+        let status = read_status(&self.open(session)).await?;
+        self.unknown_before_import = status.lists.iter().any(|list| list.import_time.is_some());
+        self.withheld = Some(withheld_issuers(status));
         Ok(())
     }
 
@@ -336,6 +346,7 @@ impl Outcome {
     fn row(&self) -> [String; 4] {
         let state = match self.withheld.as_deref() {
             None => "unknown".to_owned(),
+            Some([]) if self.unknown_before_import => "published, unknown before import".to_owned(),
             Some([]) if self.confirmed => "confirmed".to_owned(),
             Some([]) => "published".to_owned(),
             Some(issuers) => format!("withheld {}", issuers.join(", ")),

@@ -140,7 +140,14 @@ fn import(site: &mut Site, dice: &mut Dice, has_crl: bool) -> Option<Outcome> {
 fn import_crl(site: &mut Site, dice: &mut Dice) -> Option<Outcome> {
     let (name, mount) = choose_authority(site, dice, |authority| authority.withheld_crl.is_some())?;
     let file = site.authorities.get_mut(name)?.withheld_crl.take()?;
-    Some(Scope::Authority(name).done(site.run(&mount, &format!("pki revocations import {file}"))))
+    // The mount's own CRL lacks the same revocations as the mount.
+    site.run(&mount, &format!("pki crl --output own-{file}")).expect();
+    let own_import = site.run(&mount, &format!("pki revocations import own-{file}"));
+    let response = site.run(&mount, &format!("pki revocations import {file}"));
+    Some(Scope::Authority(name).done(response).requiring(
+        !own_import.is_success,
+        "succeeds with a CRL that lacks revocations",
+    ))
 }
 
 fn renew(site: &Site, mount: &str) -> Response {

@@ -6,7 +6,6 @@
 use super::{
     config::{self, CrlConfig},
     lists,
-    publisher::Publisher,
 };
 use crate::{
     authority::Issuer,
@@ -84,29 +83,36 @@ pub(super) fn is_recorded(app: &AppState) -> bool {
     app.cluster.state_machine_version() >= CLUSTER_SETTINGS
 }
 
-/// The state time at which a CRL was published, if its number is that time in µs. That identifies the CRLs of release 0.4,
-/// which name no mount. Later numbers do not follow the clock.
-fn published_ms(crl: &Crl) -> Option<u64> {
-    Some(crl.number? / 1_000).filter(|time_ms| {
-        calendar::recorded_date_ms(*time_ms).abs_diff(seconds_to_ms(crl.this_update)) < 60_000
-    })
+/// Whether release 0.4 published a CRL: it names no mount, and its number is its state time in µs.
+fn is_from_release_0_4(crl: &Crl) -> bool {
+    let is_its_time = |time_us: u64| {
+        calendar::recorded_date_ms(time_us / 1_000).abs_diff(seconds_to_ms(crl.this_update)) < 60_000
+    };
+    crl.publisher.is_none() && crl.number.is_some_and(is_its_time)
 }
 
-/// Whether the mount itself can have published a CRL, which then says nothing about the time before.
-pub(super) fn is_own(crl: &Crl, issuer: &Issuer, publisher: Publisher) -> bool {
-    if crl.publisher.is_some() {
-        return publisher == Publisher::NoOtherMount;
+/// Why a CRL may lack what its CA revoked before an import, whichever mount published it.
+pub(super) fn incompleteness_reason(crl: &Crl) -> Option<&'static str> {
+    if crl.has_unconfirmed_import {
+        Some(
+            "The mount that signed this CRL also lacked what the CA revoked before its import. Import the last CRL of \
+             the original CA too, or confirm that it revoked nothing.",
+        )
+    } else if is_from_release_0_4(crl) {
+        Some(
+            "Release 0.4 published this CRL, so it does not show whether its mount had all of the CA's revocations. \
+             Import the last CRL of the original CA too, or confirm that none is missing.",
+        )
+    } else {
+        None
     }
-    issuer
-        .key()
-        .is_some_and(|key| published_ms(crl) >= Some(key.created_ms))
 }
 
 /// Whether another program published a CRL before the CA's import, so that it says nothing about a restore.
 pub(super) fn precedes_import(crl: &Crl, issuer: &Issuer) -> bool {
     is_imported(issuer)
         && crl.publisher.is_none()
-        && published_ms(crl).is_none()
+        && !is_from_release_0_4(crl)
         && crl.this_update < ms_to_seconds(calendar::to_date_ms(lists::created_ms(issuer)))
 }
 

@@ -42,8 +42,6 @@ const REMOVE_FROM_CRL: u8 = 8;
 const CERTIFICATE_HOLD: u8 = 6;
 const UNKNOWN_PUBLISHER: &str = "revocations may still be missing: several mounts have this CA, and the CRL does not name its own; \
      import the last CRL of each, and then confirm";
-const UNCONFIRMED_PUBLISHER: &str = "The mount that signed this CRL also lacked what the CA revoked before its import. Import the \
-     last CRL of the original CA too, or confirm that it revoked nothing.";
 
 const CRL: Field = field(
     "crl",
@@ -194,22 +192,29 @@ async fn import_crl(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             "The CRL covers only some certificates or reasons. Import the others, and then confirm."
                 .to_owned(),
         );
-    } else if number.is_none() || !history::is_own(&crl, &issuer, publisher) {
-        let is_complete = !crl.has_unconfirmed_import;
-        history::record(scope, slice::from_ref(&issuer), number_prefix, is_complete).await?;
-        let is_in_doubt =
-            issuer.key().is_none() || history::unconfirmed_import_ms(&issuer, &config).is_some();
-        if !is_complete && is_in_doubt {
-            warnings.push(UNCONFIRMED_PUBLISHER.to_owned());
-        }
+    } else {
+        let reason = history::incompleteness_reason(&crl);
+        history::record(scope, slice::from_ref(&issuer), number_prefix, reason.is_none()).await?;
+        let is_in_doubt = history::is_recorded(scope.app)
+            && (issuer.key().is_none() || spec.unconfirmed_import_ms.is_some());
+        warnings.extend(reason.filter(|_| is_in_doubt).map(str::to_owned));
     }
-    warnings.extend(history::import_warnings(scope, slice::from_ref(&issuer)).await?);
+    let has_settled_restore = is_withheld && !import.may_be_missing;
+    if let Some(warning) = history::import_warnings(scope, slice::from_ref(&issuer))
+        .await?
+        .pop()
+    {
+        import.may_be_missing = true;
+        import.warning = import.warning.or_else(|| Some(warning.clone()));
+        warnings.push(warning);
+    }
     let specs = lists::specs(scope.app, &issuer.authority, &config);
     let status = store.snapshot().await?.revocation_status(&specs)?;
     let withheld = status.lists.iter().filter(|list| list.restore_time.is_some());
     let mut data = json!(import);
     data["withheld_issuers"] = withheld.map(|list| list.issuer.as_str()).collect();
     data["is_foreign"] = json!(!can_settle);
+    data["settled_restore"] = json!(has_settled_restore);
     data["issuer_id"] = json!(issuer.id);
     Ok(envelope::ok_with_warnings(&call.caller, &data, &warnings))
 }

@@ -94,7 +94,7 @@ async fn a_restore_withholds_crls_until_they_are_imported_or_confirmed() {
 }
 
 #[tokio::test]
-async fn a_mounts_own_crl_never_completes_the_revocations_of_an_imported_ca() {
+async fn a_mounts_own_crl_completes_an_imported_ca_only_if_the_mount_was_complete() {
     let (mut cluster, root) = crate::engines::pki::start().await;
     mount(&root, "source").await;
     let body = json!({"common_name": "root", "key_type": "ec", "ttl": "700h"});
@@ -109,6 +109,7 @@ async fn a_mounts_own_crl_never_completes_the_revocations_of_an_imported_ca() {
     let assert_own = async |root: &Vault| {
         let import = call(root, "crl/import", json!({"crl": own_crl})).await;
         assert_eq!(import["is_foreign"], false);
+        assert_eq!(import["may_be_missing"], true);
         assert_eq!(read(root, "revocation-status").await["may_be_missing"], true);
     };
     assert_own(&root).await;
@@ -117,12 +118,58 @@ async fn a_mounts_own_crl_never_completes_the_revocations_of_an_imported_ca() {
     root.delete("pki/root").await.expect(200);
     cluster.advance_clock_s(3_600).await;
     let root = Vault::root(&cluster);
-    call(&root, "config/ca", bundle).await;
+    call(&root, "config/ca", bundle.clone()).await;
     assert_own(&root).await;
 
     let source_crl = fetch(&root, "source/crl/pem").await.expect(200).text();
     call(&root, "crl/import", json!({"crl": source_crl})).await;
     assert_eq!(read(&root, "revocation-status").await["may_be_missing"], false);
+
+    // The mount loses the CA, as in a restore, and its last CRL is complete.
+    let last_crl = fetch(&root, "pki/crl/pem").await.expect(200).text();
+    root.delete("pki/root").await.expect(200);
+    cluster.advance_clock_s(3_600).await;
+    let root = Vault::root(&cluster);
+    call(&root, "config/ca", bundle).await;
+    assert_eq!(read(&root, "revocation-status").await["may_be_missing"], true);
+    let import = call(&root, "crl/import", json!({"crl": last_crl})).await;
+    assert_eq!(import["may_be_missing"], false);
+    assert_eq!(read(&root, "revocation-status").await["may_be_missing"], false);
+}
+
+#[tokio::test]
+async fn a_crl_of_release_0_4_completes_no_imported_ca() {
+    let (_cluster, root) = crate::engines::pki::start().await;
+    mount(&root, "source").await;
+    let body = json!({"common_name": "root", "key_type": "ec", "ttl": "700h"});
+    let ca = call_at(&root, "source/root/generate/exported", body).await;
+    let sign = async |number: i64| {
+        let body = json!({"crl_number": number});
+        call_at(&root, "source/issuer/default/sign-revocation-list", body).await["crl"].take()
+    };
+    // Release 0.4 named no mount, and took the number from the clock. This CRL precedes the CA's import.
+    let other_crl = sign(1).await;
+    let parsed = conclave_x509::Crl::from_der(&der(text(&other_crl))).expect("it is a CRL");
+    let old_crl = sign((parsed.this_update - 1) * 1_000_000).await;
+    let bundle = format!("{}\n{}", text(&ca["certificate"]), text(&ca["private_key"]));
+    call(&root, "config/ca", json!({"pem_bundle": bundle})).await;
+
+    for (crl, may_be_missing) in [(old_crl, true), (other_crl, false)] {
+        let response = root
+            .post("pki/crl/import", json!({"crl": crl}))
+            .await
+            .expect(200)
+            .json();
+        assert_eq!(response["data"]["may_be_missing"], may_be_missing);
+        assert_eq!(
+            response["warnings"].to_string().contains("Release 0.4"),
+            may_be_missing
+        );
+        assert_eq!(
+            read(&root, "revocation-status").await["may_be_missing"],
+            may_be_missing
+        );
+    }
 }
 
 #[tokio::test]

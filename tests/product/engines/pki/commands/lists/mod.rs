@@ -80,6 +80,48 @@ async fn settling_revokes_a_root_that_was_revoked_after_the_backup() {
 }
 
 #[tokio::test]
+async fn a_settled_restore_is_told_apart_from_an_unconfirmed_import() {
+    let mut fixture = Fixture::with_ca().await;
+    let body = json!({"common_name": "outside", "key_type": "ec"});
+    let response = fixture.root.post("pki-root/root/generate/exported", body).await;
+    let ca = response.expect(200).json()["data"].take();
+    let bundle = ["certificate", "private_key"].map(|field| ca[field].as_str().expect("PEM"));
+    for mount in ["first", "second"] {
+        let (path, body) = (format!("sys/mounts/{mount}"), json!({"type": "pki"}));
+        fixture.root.post(&path, body).await.expect(204);
+        let (path, body) = (
+            format!("{mount}/config/ca"),
+            json!({"pem_bundle": bundle.join("\n")}),
+        );
+        fixture.root.post(&path, body).await.expect(200);
+        fixture.run(&format!("pki crl --mount {mount} --output {mount}.crl"));
+    }
+    let import = "pki revocation import first.crl --mount first";
+    fixture.fail(&format!("{import} --json"), 1, r#""may_be_missing":true"#);
+
+    fixture.run("pki crl --mount first --output first.crl");
+    fixture.cluster.kill(0).await;
+    fixture.run(&format!(
+        "cluster recover --yes --config {}",
+        fixture.cluster.node(0).config.display()
+    ));
+    fixture.cluster.restart(0).await;
+    let result = fixture.json(import);
+    assert_eq!(
+        json!([result["settled_restore"], result["may_be_missing"]]),
+        json!([true, true])
+    );
+
+    let printed = fixture.run("pki revocation settle --confirm-rest --yes");
+    assert_eq!(printed.matches("unknown before import").count(), 2, "{printed}");
+    let printed = fixture.run("pki revocation settle first.crl second.crl");
+    for mount in ["first", "second"] {
+        let warning = format!("{mount}/: The mount that signed this CRL also lacked");
+        assert_eq!(printed.matches(&warning).count(), 1, "{printed}");
+    }
+}
+
+#[tokio::test]
 async fn one_command_settles_every_issuer_of_every_mount() {
     let mut fixture = Fixture::with_ca().await;
     let old = fixture.issue(None, "old.example.com --output old");
