@@ -1,8 +1,12 @@
 //! The routes below `sys/import`, which `conclave import vault --all` uses.
 
 use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, read, renewed_ttl_s, start, write};
-use conclave_proto::messages::{Base64Value, ImportSecret, ImportVersion};
-use conclave_testkit::{TestCluster, vault::Vault};
+use conclave_proto::messages::{Base64Value, ImportSecret, ImportVersion, SecretImported};
+use conclave_testkit::{
+    TestCluster,
+    scaleway::{Scaleway, id},
+    vault::Vault,
+};
 use conclave_types::plaintext::Plaintext;
 use serde_json::{Value, json};
 
@@ -123,8 +127,13 @@ async fn import_records_are_stored_by_source_and_all_routes_need_root() {
 
 /// Imports a secret with one version from the source `old`.
 async fn import_secret(cluster: &TestCluster, mount: &str, name: &str) {
-    let version = ImportVersion {
-        version: (mount == "secret").then_some(1),
+    import_versions(cluster, mount, name, 1).await;
+}
+
+async fn import_versions(cluster: &TestCluster, mount: &str, name: &str, count: u32) -> SecretImported {
+    let number = |number: u32| (mount == "secret").then_some(number);
+    let version = |position: u32| ImportVersion {
+        version: number(position),
         written: "then".to_owned(),
         state: Default::default(),
         value: Some(Base64Value(Plaintext::new(br#"{"a":"b"}"#.to_vec()))),
@@ -136,16 +145,44 @@ async fn import_secret(cluster: &TestCluster, mount: &str, name: &str) {
         mount: mount.to_owned(),
         secret: name.to_owned(),
         source: "old".to_owned(),
-        active: version.version,
+        active: number(count),
         about: Default::default(),
-        versions: vec![version],
+        versions: (1..=count).map(version).collect(),
         dry_run: false,
     };
     cluster
         .client()
         .import_secret(&secret)
         .await
-        .expect("it is imported");
+        .expect("it is imported")
+}
+
+#[tokio::test]
+async fn an_import_after_an_undone_prune_enables_no_version_that_a_user_disabled() {
+    let (cluster, root) = start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    for (name, count) in [("partly", 2), ("completely", 1)] {
+        import_versions(&cluster, "secret", name, count).await;
+        let path = format!("secrets?project_id={}&name={name}", scaleway.project_id);
+        let listing = scaleway.get(&path).await.expect(200).json();
+        let path = format!("secrets/{}/versions/1/disable", id(&listing["secrets"][0]));
+        scaleway.post(&path, json!({})).await.expect(200);
+    }
+    let prune = async |name: &str| {
+        let body = json!({"mount": "secret", "secret": name, "source": "old"});
+        write(&root, "sys/import/prune-secret", body).await["data"]["verdict"].clone()
+    };
+    assert_eq!(prune("completely").await, "changed");
+    assert_eq!(prune("partly").await, "prunable");
+    let body = json!({"versions": [1, 2]});
+    root.post("secret/undelete/partly", body).await.expect(204);
+    assert_eq!(prune("partly").await, "changed");
+
+    assert_eq!(
+        import_versions(&cluster, "secret", "partly", 2).await.differences,
+        ["version 1 is deleted or disabled here, but not at the source"]
+    );
+    root.get("secret/data/partly?version=1").await.expect(404);
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ pub enum PruneVerdict {
     Prunable,
     /// It has no readable version.
     Deleted,
-    /// It was imported from the source, but written, configured or restored here since.
+    /// It was imported from the source, but written, configured, restored or completely disabled here since.
     Changed,
     /// No import from the source created any of its versions.
     NotImported,
@@ -100,11 +100,11 @@ impl Operations {
     }
 }
 
-/// The steps that mark the newest versions as unreadable at the source. If one is readable here later, a user has
-/// restored it, and it is not pruned again.
+/// The steps that mark the newest enabled versions as unreadable at the source. If one is readable here later, a user
+/// has restored it, and it is not pruned again. The mark lets an import enable a version, so a disabled one gets none.
 fn mark_steps(call: &Call<'_>, name_key: NameKey, secret: &LocalSecret) -> Result<Vec<Step>, OperationError> {
     let mut steps = Vec::new();
-    for (number, version) in undeleted(secret).rev().take(VERSIONS_MAX) {
+    for (number, version) in enabled(secret).rev().take(VERSIONS_MAX) {
         let mut metadata = version.metadata.clone();
         metadata.hidden_there = true;
         let operation = Operation::ConfigureVersion {
@@ -139,11 +139,18 @@ fn verdict(secret: &LocalSecret, marker: &str) -> PruneVerdict {
         PruneVerdict::NotImported
     } else if undeleted(secret).next().is_none() {
         PruneVerdict::Deleted
+    } else if enabled(secret).next().is_none() {
+        // No version could take the mark, so each run would delete the secret again after a user has restored it.
+        PruneVerdict::Changed
     } else if undeleted(secret).all(is_unchanged) && has_imported_metadata {
         PruneVerdict::Prunable
     } else {
         PruneVerdict::Changed
     }
+}
+
+fn enabled(secret: &LocalSecret) -> impl DoubleEndedIterator<Item = (&Version, &LocalVersion)> {
+    undeleted(secret).filter(|(_, version)| version.state == VersionState::Enabled)
 }
 
 fn undeleted(secret: &LocalSecret) -> impl DoubleEndedIterator<Item = (&Version, &LocalVersion)> {
