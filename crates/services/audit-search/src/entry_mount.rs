@@ -1,5 +1,6 @@
 //! The mount that an entry without a store identifies by its accessor or its path.
 
+use crate::mounts::{join, namespace_path};
 use conclave_audit::{AuditEntry, PlainRecord, action_name};
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_types::{audit_details::ROLE_ID_INDEX, name::NamespacePath};
@@ -68,12 +69,25 @@ pub(crate) fn mount_accessor(details: &PlainRecord) -> Option<&str> {
     MOUNT_RECORD_KINDS.contains(&kind).then_some(accessor)
 }
 
-pub(crate) fn changed_mount<'a>(entry: &AuditEntry, details: &'a PlainRecord) -> Option<ChangedMount<'a>> {
+/// The detail of an entry that changes a record.
+fn change_detail<'a>(entry: &AuditEntry, details: &'a PlainRecord) -> Option<&'a str> {
     // The detail of a denial lacks the namespace.
-    if !matches!(entry.action, Action::Put | Action::Delete) || entry.outcome == OutcomeKind::Denied {
-        return None;
-    }
-    let detail = details.detail.as_deref()?;
+    let is_change =
+        matches!(entry.action, Action::Put | Action::Delete) && entry.outcome != OutcomeKind::Denied;
+    details.detail.as_deref().filter(|_| is_change)
+}
+
+/// The path of the namespace that an entry creates, changes, deletes or restores.
+pub(crate) fn changed_namespace(entry: &AuditEntry, details: &PlainRecord) -> Option<String> {
+    let name = change_detail(entry, details)?.strip_prefix("namespace ")?;
+    Some(match name.split_once(" in ") {
+        Some((name, home)) => join(namespace_path(&NamespacePath::new(home).ok()?), name),
+        None => name.to_owned(),
+    })
+}
+
+pub(crate) fn changed_mount<'a>(entry: &AuditEntry, details: &'a PlainRecord) -> Option<ChangedMount<'a>> {
+    let detail = change_detail(entry, details)?;
     if let Some(accessor) = DELETED_MOUNT_DETAILS
         .iter()
         .find_map(|start| detail.strip_prefix(*start))

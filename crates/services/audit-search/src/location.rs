@@ -1,6 +1,7 @@
 //! The filters on namespace, mount and secret.
 
 use crate::{
+    entry_mount::{ChangedMount, changed_mount, changed_namespace},
     invalid,
     mounts::{KnownMount, MountDirectory, join, namespace_path},
     selected_paths::SelectedPaths,
@@ -329,11 +330,20 @@ impl LocationFilter {
         if let Some(store) = store {
             return self.has_store(&store);
         }
-        let is_in_namespace = details.asked.as_ref().is_some_and(|request| {
-            let namespace = request.namespace.as_deref().unwrap_or_default();
-            self.namespaces.contains(namespace.trim_matches('/'))
-        });
-        is_in_namespace || self.paths.matches(entry, details)
+        self.is_in_namespace(entry, details) || self.paths.matches(entry, details)
+    }
+
+    /// Whether an entry without a store is about a selected namespace, or something in it.
+    fn is_in_namespace(&self, entry: &AuditEntry, details: &PlainRecord) -> bool {
+        if self.namespaces.is_empty() {
+            return false;
+        }
+        let is_selected = |namespace: &str| self.namespaces.contains(namespace.trim_matches('/'));
+        let request = details.asked.as_ref();
+        // The request of a restore has no namespace, and that of a namespace's change has its parent.
+        request.is_some_and(|request| is_selected(request.namespace.as_deref().unwrap_or_default()))
+            || changed_namespace(entry, details).is_some_and(|path| is_selected(&path))
+            || matches!(changed_mount(entry, details), Some(ChangedMount::Path(home, _)) if is_selected(namespace_path(&home)))
     }
 }
 

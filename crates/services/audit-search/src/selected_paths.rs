@@ -3,14 +3,14 @@
 //! Invariant: an entry at such a path is omitted only if its details or history show that it is not about a selected mount.
 
 use crate::{
-    entry_mount::{ChangedMount, changed_mount, managed_path, mount_accessor},
+    entry_mount::{ChangedMount, changed_mount, changed_namespace, managed_path, mount_accessor},
     gaps::AGGREGATION_DELAY_MS,
     mounts::{KnownMount, MountDirectory, join, namespace_path},
     path_history::PathHistory,
 };
 use conclave_audit::{AuditEntry, PlainRecord};
 use conclave_cluster::{
-    model::{HistoryTag, OutcomeKind},
+    model::{Action, HistoryTag, OutcomeKind},
     state::StateView,
 };
 use conclave_seal::Keyring;
@@ -166,6 +166,7 @@ impl SelectedPaths {
             !entry.is_internal() && paths.any(|path| path.applies_at(entry.time_ms, LATE_ENTRY_MS))
         };
         request.is_some_and(is_to_mount)
+            || self.is_deleted_with_namespace(entry, details)
             || match changed_mount(entry, details) {
                 Some(ChangedMount::Accessor(accessor)) => self.accessors.contains(accessor),
                 // A change has the same time in history and in the audit log.
@@ -175,6 +176,20 @@ impl SelectedPaths {
                     .any(|path| path.store.namespace == home && path.applies_at(entry.time_ms, 0)),
                 None => request.is_some_and(manages_mount),
             }
+    }
+
+    /// Whether an entry deletes a namespace that contains a selected mount. That changes no mount record.
+    fn is_deleted_with_namespace(&self, entry: &AuditEntry, details: &PlainRecord) -> bool {
+        let Some(namespace) = changed_namespace(entry, details).filter(|_| entry.action == Action::Delete)
+        else {
+            return false;
+        };
+        let directory = namespace + "/";
+        let below = self.by_full_path.range(directory.clone()..);
+        below
+            .take_while(|(full_path, _)| full_path.starts_with(&directory))
+            .flat_map(|(_, paths)| paths)
+            .any(|path| path.applies_at(entry.time_ms, 0))
     }
 
     /// Whether a request went to a selected mount. `accessor` is that of the mount which its entry identifies.

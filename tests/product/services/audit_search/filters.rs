@@ -209,6 +209,45 @@ async fn an_accessor_selects_a_mounts_life_and_not_an_earlier_mounts_requests() 
     }
 }
 
+#[tokio::test]
+async fn a_search_finds_the_deletions_and_restores_in_its_namespace() {
+    let (cluster, _) = start().await;
+    for command in [
+        "namespace create eu",
+        "namespace create de --namespace eu",
+        "namespace create fr --namespace eu",
+        "namespace delete fr --namespace eu --yes",
+        "mount create kv --namespace eu/de",
+        "mount delete kv --namespace eu/de --yes",
+        "mount restore eu/de/kv",
+        "namespace delete de --namespace eu --yes",
+        "namespace restore eu/de",
+    ] {
+        cluster.succeed(&Vec::from_iter(command.split(' ')));
+    }
+    let mount_changes = "put mount, delete mount, put mount";
+    for (selection, expected) in [
+        (
+            json!({"namespace": "eu/de"}),
+            format!("put namespace, {mount_changes}, delete namespace, put namespace, put mount"),
+        ),
+        (
+            json!({"mount": "eu/de/kv"}),
+            format!("{mount_changes}, delete namespace, put mount"),
+        ),
+    ] {
+        let mut search = request(selection.clone());
+        search.newest_first = false;
+        let entries = all_pages(&cluster, search).await.expect("a search").entries;
+        let changes = entries.iter().filter_map(|entry| {
+            let (kind, name) = entry.entry.detail.as_deref()?.split_once(' ')?;
+            let is_change = name.contains(" in eu") && (kind == "mount" || kind == "namespace");
+            is_change.then(|| format!("{} {kind}", entry.entry.action))
+        });
+        assert_eq!(Vec::from_iter(changes).join(", "), expected, "{selection}");
+    }
+}
+
 /// The time of the newest entry, which is that of this search.
 async fn latest_entry_ms(cluster: &TestCluster) -> u64 {
     let mut search = request(json!({}));
