@@ -5,7 +5,7 @@ use crate::{
     Engine, Mount, MountArgs,
     ca_files::CaFiles,
     published::list_issuers,
-    revocation::{read_lists, read_status, send_list, withheld_issuers},
+    revocation::{lists_of, read_lists, read_status, send_list, withheld_issuers},
 };
 use clap::{ArgGroup, Args};
 use conclave_cli_connection::vault::VaultRequest;
@@ -207,7 +207,7 @@ impl Import {
             .collect();
         write_quietly(mount, "issuers/import/cert", json!({"pem_bundle": chain_pem})).await?;
         for crl in crls {
-            let response = send_list(mount, Engine::Pki, crl, |warning| session.warn(warning)).await?;
+            let response = send_list(mount, Engine::Pki, crl, None, |warning| session.warn(warning)).await?;
             revocations += response.import.entries;
         }
         if self.nothing_revoked {
@@ -238,12 +238,15 @@ impl Import {
         let is_default = issuers
             .iter()
             .any(|issuer| issuer["issuer_id"] == id.as_str() && issuer["is_default"] == true);
+        let status = read_status(mount).await?;
+        let lists = lists_of(&status, Some(self.name.as_str()));
         Ok(json!({
             "issuer_id": id,
             "issuer_name": self.name,
             "is_default": is_default,
             "revocations": revocations,
             "certificates": certificates,
+            "may_be_missing": lists.iter().any(|list| list.may_be_missing),
         }))
     }
 }

@@ -1,9 +1,9 @@
 //! Revokes certificates, and completes a mount's revocations after a restore.
 
-use crate::{Engine, ISSUER, Mount, MountArgs, krl::KRL_MAGIC, settle::Settle};
+use crate::{Engine, ISSUER, Mount, MountArgs, krl::KRL_MAGIC, published::list_issuers, settle::Settle};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
-use conclave_cli_connection::vault::VaultRequest;
+use conclave_cli_connection::vault::{Lookup, VaultRequest};
 use conclave_cli_io::{
     CliError,
     input::Confirmation,
@@ -72,6 +72,7 @@ enum SingleMountAction {
     /// Add the entries of a list that was published before the restore, or before the CA's import
     ///
     /// Take it from a verifier, a mirror or a host. A token needs `update` on crl/import, or on krl/import for SSH.
+    /// Another mount's KRL also needs `list` on issuers, and must name an imported CA that awaits its KRL.
     Import {
         /// CRLs in PEM, one in DER, or an SSH KRL
         file: PathBuf,
@@ -80,7 +81,8 @@ enum SingleMountAction {
     },
     /// Confirm that no revocation from after the backup, or from before a CA's import, is missing
     ///
-    /// A token needs `update` on crl/confirm, or on krl/confirm for SSH.
+    /// While a list is withheld, it confirms only the restore. A token needs `update` on crl/confirm, or on krl/confirm for SSH.
+    /// To confirm an import, it also needs `read` on revocation-status.
     Confirm {
         /// Only for the CRL of the issuer with this name or ID. Default: all
         #[arg(long, value_name = "ISSUER")]
@@ -159,12 +161,30 @@ pub(crate) fn withheld_issuers(status: RevocationStatus) -> Vec<String> {
         .collect()
 }
 
+/// The list that is shown under this name. Without one, all lists, because an issuer can have other names.
+pub(crate) fn lists_of<'a>(
+    status: &'a RevocationStatus,
+    issuer: Option<&str>,
+) -> Vec<&'a RevocationListStatus> {
+    match status
+        .lists
+        .iter()
+        .find(|list| Some(list.issuer.as_str()) == issuer)
+    {
+        Some(list) => vec![list],
+        None => status.lists.iter().collect(),
+    }
+}
+
 async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> {
     let status = read_status(mount).await?;
-    let effect = match status.lists.iter().any(|list| list.restore_time.is_some()) {
-        true => "Lists whose revocations may be missing are withheld",
-        false => "An imported CA's list is published without its earlier revocations",
-    };
+    let mut effects = Vec::new();
+    if status.lists.iter().any(|list| list.restore_time.is_some()) {
+        effects.push("Lists whose revocations may be missing are withheld");
+    }
+    if status.lists.iter().any(|list| list.import_time.is_some()) {
+        effects.push("An imported CA's list lacks its earlier revocations");
+    }
     format.print(&status, || {
         let rows: Vec<_> = status.lists.iter().map(status_row).collect();
         let text = table(
@@ -174,9 +194,15 @@ async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> 
         match status.may_be_missing {
             false => text,
             true => format!(
-                "{text}\n\n{effect}. Run `{}` with the last published one, or `{}`.",
+                "{text}\n\n{}. Run `{}` with the last published one, or `{}`.{}",
+                effects.join(". "),
                 mount.command("revocation import FILE"),
-                mount.command("revocation confirm")
+                mount.command("revocation confirm"),
+                if effects.len() > 1 {
+                    " Do that for the restore first, and then for the import."
+                } else {
+                    ""
+                }
             ),
         }
     })
@@ -187,6 +213,7 @@ fn status_row(list: &RevocationListStatus) -> [String; 5] {
     [
         cell(Some(list.issuer.as_str())),
         match (list.may_be_missing, &list.restore_time) {
+            (true, Some(_)) if list.import_time.is_some() => "may be missing, unknown before import",
             (true, Some(_)) => "may be missing",
             (true, None) => "unknown before import",
             (false, _) => "complete",
@@ -202,10 +229,15 @@ pub(crate) async fn send_list(
     mount: &Mount<'_>,
     engine: Engine,
     list: &[u8],
+    imported_ca: Option<&str>,
     mut warn: impl FnMut(&str),
 ) -> Result<ImportResponse, CliError> {
     let (field, text) = (engine.list(), BASE64_STANDARD.encode(list));
-    let request = VaultRequest::write(&mount.route(&format!("{field}/import")), &json!({ field: text }));
+    let mut fields = json!({ field: text });
+    if let Some(public_key) = imported_ca {
+        fields["public_key"] = json!(public_key);
+    }
+    let request = VaultRequest::write(&mount.route(&format!("{field}/import")), &fields);
     let response = mount.session.send_quietly(request.long_running()).await?;
     let data: ImportResponse = response.data()?;
     for warning in response.warnings() {
@@ -217,11 +249,47 @@ pub(crate) async fn send_list(
     Ok(data)
 }
 
+/// The public key of an SSH issuer that awaits its KRL, and that this KRL names.
+async fn find_awaiting_ca(mount: &Mount<'_>, krl: &[u8]) -> Option<String> {
+    let issuers = list_issuers(mount).await.ok()?;
+    let mut awaiting = issuers.iter().filter(|issuer| issuer["awaits_krl"] == true);
+    awaiting.find_map(|issuer| {
+        let line = issuer["public_key"].as_str()?;
+        let blob = BASE64_STANDARD.decode(line.split_whitespace().nth(1)?).ok()?;
+        krl.windows(blob.len())
+            .any(|part| part == blob.as_slice())
+            .then(|| line.to_owned())
+    })
+}
+
+/// Sends a list. Another mount's KRL is sent again as that of an imported CA, which settles no restore.
+async fn send_any_list(
+    mount: &Mount<'_>,
+    engine: Engine,
+    list: &[u8],
+    format: Format,
+) -> Result<ImportResponse, CliError> {
+    let warn = |warning: &str| format.warn(warning);
+    let result = send_list(mount, engine, list, None, warn).await;
+    let error = result.as_ref().err().and_then(CliError::client_error);
+    if !matches!(error, Some(ClientError::Invalid(reason)) if reason.contains("did not publish that KRL")) {
+        return result;
+    }
+    if let Some(public_key) = find_awaiting_ca(mount, list).await {
+        return send_list(mount, engine, list, Some(public_key.as_str()), warn).await;
+    }
+    format.warn(&format!(
+        "if that is the last KRL of a CA that you imported, run `{}`",
+        mount.command("issuer import NAME KEY_FILE --krl FILE")
+    ));
+    result
+}
+
 async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) -> Result<(), CliError> {
     let (mut is_complete, mut withheld, mut rejection) = (true, Vec::new(), None);
     let mut settled_issuers = HashSet::new();
     for list in read_lists(engine, path)? {
-        let response = match send_list(mount, engine, &list, |warning| format.warn(warning)).await {
+        let response = match send_any_list(mount, engine, &list, format).await {
             // The restore may have lost one of the file's issuers.
             Err(error) if matches!(error.client_error(), Some(ClientError::Invalid(_))) => {
                 rejection = rejection.or(Some(error));
@@ -300,7 +368,7 @@ async fn confirm(
     confirmation: &Confirmation,
     format: Format,
 ) -> Result<(), CliError> {
-    let fields = match (issuer, engine) {
+    let mut fields = match (issuer, engine) {
         (None, _) => json!({}),
         (Some(issuer), Engine::Pki) if !issuer.is_empty() => json!({"issuer_ref": issuer}),
         (Some(_), _) => {
@@ -312,13 +380,36 @@ async fn confirm(
     confirmation.require(&format!(
         "Confirm that no revocation of {mount} is missing? A certificate whose revocation was lost is then valid again."
     ))?;
+    // An operator who settles a restore says nothing about the time before an import, so that needs its own confirmation.
+    let request = VaultRequest::read(&mount.route("revocation-status"));
+    let is_for_restore = match mount.session.look_up::<RevocationStatus>(request).await? {
+        Lookup::Found(status) => lists_of(&status, issuer)
+            .iter()
+            .any(|list| list.restore_time.is_some()),
+        Lookup::Missing | Lookup::Denied => true,
+    };
+    if is_for_restore {
+        fields["only"] = json!("restore");
+    }
     let path = mount.route(&format!("{}/confirm", engine.list()));
-    mount
-        .session
-        .send(VaultRequest::write(&path, &fields).idempotent())
-        .await?;
-    format.print(&json!({"confirmed": true}), || match issuer {
-        Some(issuer) => format!("The revocations of {issuer} in {mount} count as complete."),
-        None => format!("The revocations of {mount} count as complete."),
+    // An older node warns about `only`, but has only restores to confirm.
+    let request = VaultRequest::write(&path, &fields).idempotent();
+    let status: RevocationStatus = mount.session.send_quietly(request).await?.data()?;
+    let may_be_missing = is_for_restore
+        && lists_of(&status, issuer)
+            .iter()
+            .any(|list| list.import_time.is_some());
+    if may_be_missing {
+        format.warn(&format!(
+            "what an imported CA of {mount} revoked before its import is still unknown; run `{}` with its last list from before \
+             then. If it revoked nothing, confirm again when no list is withheld, with a token that may read revocation-status",
+            mount.command("revocation import FILE")
+        ));
+    }
+    let subject = issuer.map_or_else(|| mount.to_string(), |issuer| format!("{issuer} in {mount}"));
+    let result = json!({"confirmed": true, "may_be_missing": may_be_missing});
+    format.print(&result, || match may_be_missing {
+        true => format!("The restore is settled for {subject}."),
+        false => format!("The revocations of {subject} count as complete."),
     })
 }

@@ -301,7 +301,7 @@ impl Outcome {
             if signer.is_none() {
                 continue;
             }
-            let result = send_list(&self.open(session), engine, &list.bytes, &mut warn).await;
+            let result = send_list(&self.open(session), engine, &list.bytes, None, &mut warn).await;
             match result {
                 Ok(response) => {
                     list.is_imported = true;
@@ -324,7 +324,7 @@ impl Outcome {
         let mut seen_signers = HashSet::new();
         for (index, signer) in unsettled.into_iter().rev() {
             if !seen_signers.insert(signer) {
-                send_list(&self.open(session), engine, &lists[index].bytes, &mut warn).await?;
+                send_list(&self.open(session), engine, &lists[index].bytes, None, &mut warn).await?;
             }
         }
         let status = read_status(&self.open(session)).await?;

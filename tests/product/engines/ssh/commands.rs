@@ -225,6 +225,57 @@ async fn setup_splits_and_trims_lists() {
 }
 
 #[tokio::test]
+async fn another_mounts_krl_completes_an_import_and_a_confirmation_settles_only_the_restore() {
+    let mut station = Workstation::start().await;
+    let root = Vault::root(&station.cluster);
+    station.succeed("setup");
+    write_role(&root, json!({})).await;
+    let pair = key_pair(&root, "ed25519", 0).await;
+    for mount in ["first", "second"] {
+        root.post(&format!("sys/mounts/{mount}"), json!({"type": "ssh"}))
+            .await
+            .expect(204);
+        root.post(&format!("{mount}/config/ca"), pair.clone())
+            .await
+            .expect(200);
+    }
+    station.write("old", foreign_krl(&[pair["public_key"].as_str().expect("a key")]));
+    station.succeed("revocation import old --mount ssh");
+    station.succeed("krl last --mount ssh");
+    station.succeed("krl empty --mount second");
+    station.fail("revocation import empty --mount first", 5, "--krl FILE");
+
+    station.cluster.kill(0).await;
+    let config = station.cluster.node(0).config.display().to_string();
+    station
+        .cluster
+        .succeed(&["cluster", "recover", "--yes", "--config", &config]);
+    station.cluster.restart(0).await;
+    let root = Vault::root(&station.cluster);
+    let doubts = async |mount: &str| {
+        let status = root
+            .get(&format!("{mount}/revocation-status"))
+            .await
+            .expect(200)
+            .json();
+        ["restore_time", "import_time"].map(|field| status["data"]["lists"][0][field].is_string())
+    };
+    station.fail("revocation import last --mount first", 1, "may still be missing");
+    assert_eq!(doubts("first").await, [true, false]);
+    station.fail("revocation import last --mount first", 5, "did not publish");
+
+    let printed = station.succeed("revocation status --mount second");
+    assert!(
+        printed.contains("may be missing, unknown before import"),
+        "{printed}"
+    );
+    station.succeed("revocation confirm --yes --mount second");
+    assert_eq!(doubts("second").await, [false, true]);
+    station.succeed("revocation import last --mount second");
+    assert_eq!(doubts("second").await, [false, false]);
+}
+
+#[tokio::test]
 async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
     let station = Workstation::start().await;
     let root = Vault::root(&station.cluster);

@@ -171,7 +171,7 @@ pub(crate) async fn import_warnings(scope: Scope<'_>, issuers: &[Issuer]) -> Res
         Some(format!(
             "The CRL of issuer {} lacks what the CA revoked before its import. Import its last CRL with `conclave pki \
              revocation import` (crl/import), or confirm that it revoked nothing with `conclave pki revocation confirm` \
-             (crl/confirm).",
+             (crl/confirm with only=import).",
             issuer.label()
         ))
     });

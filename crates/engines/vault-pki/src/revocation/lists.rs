@@ -94,7 +94,7 @@ pub(super) fn withholding_reason(
         format!(
             "the CRL of issuer {} is withheld, because a restore, a recovery or a wrong time may have lost revocations; import \
              the last published CRL with `conclave pki revocation import` (crl/import), or confirm that none is newer with \
-             `conclave pki revocation confirm` (crl/confirm)",
+             `conclave pki revocation confirm` (crl/confirm with only=restore)",
             spec.issuer
         )
     }))

@@ -108,7 +108,14 @@ async fn a_ca_of_openssl_is_imported_from_every_format_with_its_revocations() {
         &fixture.run("pki issuer import top root.pem root.key --crl partial.crl"),
         "lacks what the CA revoked",
     );
-    fixture.run("pki issuer import top root.pem root.key --nothing-revoked");
+    for (arguments, may_be_missing) in [
+        ("top root.pem root.key --crl partial.crl", true),
+        ("old ca.pem ca.key --crl ca.crl", false),
+        ("top root.pem root.key --nothing-revoked", false),
+    ] {
+        let result = fixture.json(&format!("pki issuer import {arguments}"));
+        assert_eq!(result["may_be_missing"], may_be_missing, "{arguments}");
+    }
     assert_eq!(fixture.json("pki revocation status")["may_be_missing"], false);
 
     fixture.run("pki crl --output new.crl");

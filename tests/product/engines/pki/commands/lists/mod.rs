@@ -4,7 +4,7 @@ mod clients;
 mod nginx;
 
 use super::{Fixture, assert_contains};
-use conclave_testkit::programs::assert_succeeded;
+use conclave_testkit::{programs::assert_succeeded, vault::Vault};
 use serde_json::json;
 use std::{fs, process::Command};
 
@@ -119,6 +119,38 @@ async fn a_settled_restore_is_told_apart_from_an_unconfirmed_import() {
         let warning = format!("{mount}/: The mount that signed this CRL also lacked");
         assert_eq!(printed.matches(&warning).count(), 1, "{printed}");
     }
+
+    fixture.cluster.kill(0).await;
+    fixture.run(&format!(
+        "cluster recover --yes --config {}",
+        fixture.cluster.node(0).config.display()
+    ));
+    fixture.cluster.restart(0).await;
+    fixture.root = Vault::root(&fixture.cluster);
+    let (status, confirm) = (
+        "pki revocation status --mount first",
+        "pki revocation confirm --mount first --yes",
+    );
+    assert_contains(&fixture.run(status), "may be missing, unknown before import");
+    assert_contains(
+        &fixture.root.get("first/crl/pem").await.expect(503).text(),
+        "only=restore",
+    );
+    assert_contains(&fixture.run(confirm), "before its import is still unknown");
+    fixture.root.get("first/crl/pem").await.expect(200);
+    assert_eq!(fixture.json(status)["may_be_missing"], true);
+    assert_eq!(fixture.json(confirm)["may_be_missing"], false);
+    assert_eq!(fixture.json(status)["may_be_missing"], false);
+
+    // The permission that release 0.4 required still settles a restore, and never an import.
+    let policy = r#"path "second/crl/confirm" { capabilities = ["update"] }"#;
+    fixture.root.write_policy("confirm", policy).await;
+    let (operator, _) = fixture.root.create_token(json!({"policies": ["confirm"]})).await;
+    for _ in 0..2 {
+        let results = fixture.rows_as(Some(&operator), "pki revocation confirm --mount second --yes");
+        assert_eq!(results[0]["may_be_missing"], true);
+    }
+    fixture.root.get("second/crl/pem").await.expect(200);
 }
 
 #[tokio::test]
