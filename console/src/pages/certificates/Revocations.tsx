@@ -82,7 +82,7 @@ export function RevocationWarnings({ mount, status }: StatusProps) {
       confirmLabel: "Confirm",
       isDangerous: true,
       typeToConfirm: mountPath(mount).slice(0, -1),
-      // The command confirms everything in the mount.
+      // The command confirms every list of the mount, and a restore before an import.
       cli:
         imported.length > (list ? 1 : 0) || (list && waiting.length > 0)
           ? undefined
