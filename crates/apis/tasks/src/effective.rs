@@ -1,16 +1,9 @@
 //! Asks the node's evaluator for effective access. A failure makes the result unknown, and never fails the task.
 
-use crate::{
-    Api, TaskError,
-    api::{strings, typed},
-};
-use conclave_proto::tasks::{
-    OWN_ENTITY_KEY,
-    effective::{
-        ACCESS_PATH, AccessChanges, AccessQuery, CHANGES_PATH, ChangeQuery, EffectiveAccess, RoleQuery,
-        TokenQuery,
-    },
-    own_entity_alias,
+use crate::{Api, TaskError, api::typed};
+pub use conclave_proto::tasks::effective::role_query;
+use conclave_proto::tasks::effective::{
+    ACCESS_PATH, AccessChanges, AccessQuery, CHANGES_PATH, ChangeQuery, EffectiveAccess, TokenQuery,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -76,36 +69,6 @@ pub(crate) async fn try_access(api: &Api, query: &AccessQuery) -> Result<Effecti
 pub async fn changes(api: &Api, query: &ChangeQuery) -> AccessChanges {
     let result = send(api, CHANGES_PATH, json!(query)).await;
     result.unwrap_or_else(|error| AccessChanges::unknown_because(&error.message))
-}
-
-/// `role` has the fields of a read or write, and is `None` if the role does not exist.
-pub fn role_query(path: &str, role: Option<&Value>) -> RoleQuery {
-    let mut query = RoleQuery {
-        path: path.to_owned(),
-        ..RoleQuery::default()
-    };
-    let Some(role) = role else { return query };
-    let policies = query.policies.insert(strings(&role["token_policies"]));
-    if role["token_no_default_policy"] != true {
-        policies.push("default".to_owned());
-    }
-    // The roles of one repository can share an entity, which records only the last of them.
-    let claim = &role["bound_claims"][role["user_claim"].as_str().unwrap_or_default()];
-    let mut users = strings(claim);
-    users.extend(claim.as_str().map(str::to_owned));
-    if users.iter().all(|user| !user.contains('*')) {
-        let name = path.rsplit('/').next().unwrap_or_default();
-        let is_shared = role["alias_metadata"][OWN_ENTITY_KEY].is_null();
-        let alias = |user: String| {
-            if is_shared {
-                user
-            } else {
-                own_entity_alias(name, &user)
-            }
-        };
-        query.aliases = users.into_iter().map(alias).collect();
-    }
-    query
 }
 
 async fn send<T: DeserializeOwned>(api: &Api, path: &str, query: Value) -> Result<T, TaskError> {

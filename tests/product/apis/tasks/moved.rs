@@ -769,14 +769,108 @@ async fn a_removal_names_the_parent_group_that_keeps_the_access() {
     root.post("identity/group", parent).await.expect(200);
     let output = fixture.run("team update a --revoke a/").await;
     assert!(!output.contains("parent group"), "{output}");
+    assert_contains(
+        &fixture.run("team update a --revoke b/ --dry-run").await,
+        "through the parent group eng",
+    );
     // The repetition finds an edited policy.
     for _ in 0..2 {
         assert_contains(
             &fixture.run("team update a --revoke b/ --if-exists").await,
-            "the members keep access to secret//b/ through the parent group eng",
+            "the members may keep access to secret//b/ through the parent group eng",
         );
         append_rule(&fixture, "team-a", OWN_RULE).await;
     }
+}
+
+#[tokio::test]
+async fn a_removal_warns_if_the_entity_of_an_application_keeps_the_access() {
+    let fixture = Fixture::start().await;
+    let root = &fixture.root;
+    let app = fixture
+        .json("app create a --read a/ --read b/ --read c/ --read z/ --approle")
+        .await;
+    let login = json!({"role_id": app["role_id"], "secret_id": app["secret_id"]["secret_id"]});
+    let caller = fixture.log_in("approle", login).await.expect("a login");
+    let token = caller.get("auth/token/lookup-self").await.json();
+    let id = token["data"]["entity_id"].as_str().expect("an entity");
+    for name in ["b", "c"] {
+        let rule = format!(r#"path "secret/data/{name}/*" {{ capabilities = ["read"] }}"#);
+        root.write_policy(name, &rule).await;
+    }
+    let (path, entity) = (format!("identity/entity/id/{id}"), json!({"policies": ["b"]}));
+    assert!(root.post(&path, entity).await.status < 300);
+    let group = json!({"name": "pods", "policies": ["c"], "member_entity_ids": [id]});
+    root.post("identity/group", group).await.expect(200);
+    let output = fixture.run("app update a --revoke a/").await;
+    assert!(!output.contains("keep access"), "{output}");
+    for name in ["b", "c"] {
+        assert_contains(
+            &fixture.run(&format!("app update a --revoke {name}/")).await,
+            &format!("may keep access to secret//{name}/ through the policies of its entity"),
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_removal_fails_while_an_edit_allows_writing_in_a_lowered_path() {
+    let fixture = Fixture::start().await;
+    fixture
+        .run("team create a --read z/ --write a/ --write b/ --write b/in/ --write-secret s")
+        .await;
+    // The rules of a lowered path override the first of these.
+    for path in ["secret/data/b*", "secret/data/a/x"] {
+        let rule = format!(r#"path "{path}" {{ capabilities = ["update"] }}"#);
+        append_rule(&fixture, "team-a", &rule).await;
+    }
+    let removal = "team update a --revoke z/ --if-exists";
+    for _ in 0..2 {
+        fixture.run(&format!("{removal} --read b/ --read-secret s")).await;
+    }
+    for options in ["--read a/", "--read a/", "--read a/ --dry-run"] {
+        fixture
+            .fail(&format!("{removal} {options}"), 5, "a/x through other rules")
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn a_dry_run_of_a_repeated_removal_fails_while_an_edit_keeps_the_access() {
+    let fixture = Fixture::start().await;
+    fixture.run("team create a --read a/ --read b/ --read z/").await;
+    let rule = r#"path "secret/data/a/x" { capabilities = ["read"] }"#;
+    append_rule(&fixture, "team-a", rule).await;
+    for options in ["--if-exists", "--if-exists --dry-run"] {
+        let removal = format!("team update a --revoke a/ {options}");
+        fixture.fail(&removal, 5, "a/x through other rules").await;
+    }
+    // The rules of a grant that the dry run would revoke are no edit.
+    fixture
+        .run("team update a --revoke b/ --revoke b/in/ --if-exists --dry-run")
+        .await;
+}
+
+#[tokio::test]
+async fn a_delegate_repeats_a_removal_from_an_edited_application() {
+    let fixture = Fixture::start().await;
+    fixture.run("app create a --read a/ --read z/ --approle").await;
+    append_rule(&fixture, "app-a", OWN_RULE).await;
+    let rules = r#"
+        path "sys/policies/acl/app-a" { capabilities = ["read", "update"] }
+        path "sys/mounts" { capabilities = ["read"] }
+        path "sys/auth" { capabilities = ["read"] }
+        path "auth/approle/role/a" { capabilities = ["read", "create", "update", "delete"] }
+        path "auth/approle/role/a/role-id" { capabilities = ["read"] }
+        path "auth/approle/role/a/secret-id" { capabilities = ["list", "update"] }
+        path "auth/approle/role/a/secret-id/" { capabilities = ["list"] }"#;
+    let delegate = fixture.token_with_policy("delegate", rules).await;
+    for _ in 0..2 {
+        let removal = "app update a --revoke a/ --if-exists";
+        let output = fixture.run_as(&delegate, removal, 0).await;
+        assert!(!output.contains("unknown whether"), "{output}");
+    }
+    let denials = fixture.run("audit list --outcome denied --json").await;
+    assert!(!denials.contains("secret-id-accessor"), "{denials}");
 }
 
 #[tokio::test]

@@ -2,7 +2,9 @@
 //!
 //! Both routes are in Vault's API, take a `POST` with the field `query`, and change nothing.
 
+use super::{OWN_ENTITY_KEY, own_entity_alias};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Takes an [`AccessQuery`], and returns [`EffectiveAccess`].
@@ -43,6 +45,37 @@ pub struct RoleQuery {
     pub policies: Option<Vec<String>>,
     /// Its alias names, if its settings determine them. Otherwise the entities are searched for its logins.
     pub aliases: Vec<String>,
+}
+
+/// `role` has the fields of a read or write, and is `None` if the role does not exist.
+pub fn role_query(path: &str, role: Option<&Value>) -> RoleQuery {
+    let mut query = RoleQuery {
+        path: path.to_owned(),
+        ..RoleQuery::default()
+    };
+    let Some(role) = role else { return query };
+    let strings = |list: &Value| Vec::<String>::deserialize(list).unwrap_or_default();
+    let policies = query.policies.insert(strings(&role["token_policies"]));
+    if role["token_no_default_policy"] != true {
+        policies.push("default".to_owned());
+    }
+    // The roles of one repository can share an entity, which records only the last of them.
+    let claim = &role["bound_claims"][role["user_claim"].as_str().unwrap_or_default()];
+    let mut users = strings(claim);
+    users.extend(claim.as_str().map(str::to_owned));
+    if users.iter().all(|user| !user.contains('*')) {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        let is_shared = role["alias_metadata"][OWN_ENTITY_KEY].is_null();
+        let alias = |user: String| {
+            if is_shared {
+                user
+            } else {
+                own_entity_alias(name, &user)
+            }
+        };
+        query.aliases = users.into_iter().map(alias).collect();
+    }
+    query
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

@@ -101,9 +101,13 @@ impl GrantPath {
         let is_revoked = |operation: &String| !(is_lowered && READ_OPERATIONS.contains(&operation.as_str()));
         let (mut own_rows, mut other_rows) = (Vec::new(), Vec::new());
         for row in access.rows.iter().flatten() {
-            if !row.operations.iter().any(is_revoked) || kept.values().any(|path| path.includes(row)) {
+            // A lowered grant's rules override broader ones, so at its own path only a row inside it can allow writing.
+            let is_inside_lowered = is_lowered && self.includes(row);
+            let gives_row = |path: &Self| path.includes(row) && !(is_inside_lowered && path.covers(self));
+            if !row.operations.iter().any(is_revoked) || kept.values().any(gives_row) {
                 continue;
             }
+            let is_overridden = is_lowered && !is_inside_lowered;
             let path = format!("{}{}", row.mount, row.pattern);
             let mut row_mounts = mounts
                 .iter()
@@ -112,10 +116,10 @@ impl GrantPath {
                 continue;
             }
             if may_match(&path, &own_path) {
-                own_rows.push(row.name.clone());
+                own_rows.extend((!is_overridden).then(|| row.name.clone()));
             } else if self.has_name_in(row) {
                 match row.mount.is_empty() && row.pattern.starts_with(&self.mount) {
-                    true => own_rows.push(row.name.clone()),
+                    true => own_rows.extend((!is_overridden).then(|| row.name.clone())),
                     false => other_rows.push(row.name.clone()),
                 }
             }
@@ -138,6 +142,13 @@ impl GrantPath {
             true => printed_name::with_mount(&self.mount, &self.name),
             false => format!("{}{}", self.mount, self.name.trim_end_matches('/')),
         }
+    }
+
+    /// Whether it is `other`, or a directory above that.
+    fn covers(&self, other: &Self) -> bool {
+        let is_directory = self.name.is_empty() || self.name.ends_with('/');
+        self.mount == other.mount
+            && (self.name == other.name || (is_directory && other.name.starts_with(&self.name)))
     }
 
     /// Whether the row is a part of this grant.

@@ -8,7 +8,7 @@ use conclave_cli_connection::{
 use conclave_cli_io::CliError;
 use conclave_proto::tasks::{
     AUDIT_PATH, Access, AccessLevel, Grant, SetupState, TaskReport, as_directory,
-    effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, TokenQuery},
+    effective::{ACCESS_PATH, AccessQuery, EffectiveAccess, TokenQuery, role_query},
     remaining::{GrantPath, GrantPaths, MountKinds, SECRET_MOUNT},
 };
 use serde_json::{Value, json};
@@ -23,6 +23,13 @@ pub(crate) struct UpdatedSetup<'a> {
 }
 
 impl AccessChange {
+    /// Whether it revokes something, and only paths. It can then be repeated without knowing the effective access, because those
+    /// are checked [after the update](Self::check_remaining).
+    pub(crate) fn revokes_only_paths(&self, names: &PrefixNames) -> bool {
+        !(self.revoke.is_empty() || names.is_old_node)
+            && self.revoked_paths(names, &GrantPaths::new()).len() == self.revoke.len()
+    }
+
     /// Whether it revokes something, and `access` certainly has no such policy or audit access. Paths are checked
     /// [after the update](Self::check_remaining).
     pub(crate) fn is_gone(&self, names: &PrefixNames, access: &EffectiveAccess) -> bool {
@@ -61,8 +68,30 @@ impl AccessChange {
         paths.filter(|path| !path.is_in(kept)).collect()
     }
 
-    /// Warns if a parent group still gives a revoked path. Fails if edits give one that `old` already lacked, because the node checks
-    /// only the grants that a request takes away. Call it before printing the report, whose warnings it prints if it fails.
+    /// The paths that `--read` and `--read-secret` name, if the command repeats a removal. Its first run may have lowered them.
+    fn lowered_paths(&self, names: &PrefixNames, old: &Setup<'_>, new: &UpdatedSetup<'_>) -> Vec<GrantPath> {
+        if self.revoke.is_empty() || old.access != new.access || old.grants != new.grants {
+            return Vec::new();
+        }
+        let parse = |text: &String| self.grants.entry(names, text, AccessLevel::Read).ok();
+        let prefixes = self.grants.read.iter().filter_map(parse);
+        let secrets = self.grants.read_secret.iter().filter_map(parse);
+        // Using a role can need `update`, although its prefix is stored with the level `read`.
+        let prefixes = prefixes
+            .map(|entry| names.directory(&entry))
+            .filter(|entry| new.access.contains(entry) && names.describe_role(entry).is_none());
+        let secrets = secrets
+            .map(|entry| names.with_mount(&entry))
+            .filter(|entry| new.grants.contains(&Grant::secret(entry.clone())));
+        prefixes
+            .chain(secrets)
+            .map(|entry| GrantPath::of_entry(&names.namespace, &entry))
+            .collect()
+    }
+
+    /// Warns if a parent group or an application's entity may still give a revoked path. Fails if edits give access that `old` already
+    /// lacked, because the node checks only what a request takes away. Call it before printing the report, whose warnings it prints if
+    /// it fails.
     pub(crate) async fn check_remaining(
         &self,
         session: &VaultSession,
@@ -71,22 +100,36 @@ impl AccessChange {
         new: &UpdatedSetup<'_>,
     ) -> Result<(), CliError> {
         let kept = GrantPath::of_setup(&names.namespace, new.access, new.grants);
-        let mut paths = self.revoked_paths(names, &kept);
-        if paths.is_empty() || new.report.dry_run {
+        let (mut paths, lowered) = (
+            self.revoked_paths(names, &kept),
+            self.lowered_paths(names, old, new),
+        );
+        if paths.is_empty() && lowered.is_empty() {
             return Ok(());
         }
         let holder = read(session, &new.holder_path).await;
-        for id in strings(&holder["parent_group_ids"]) {
-            warn_of_parent(session, &id, &paths, &kept).await;
+        if !paths.is_empty() {
+            for id in strings(&holder["parent_group_ids"]) {
+                warn_of_parent(session, &id, &paths, &kept).await;
+            }
+            if old.command == "app" && !holder.is_null() && !names.is_old_node {
+                warn_of_entity(session, &new.holder_path, &holder, &paths, &kept).await;
+            }
         }
         let granted = GrantPath::of_setup(&names.namespace, old.access, old.grants);
         paths.retain(|path| !path.is_in(&granted));
+        paths.extend(lowered);
         if paths.is_empty() || old.status.state != SetupState::Edited {
             return Ok(());
         }
+        // After a dry run, the stored objects still have the old grants.
+        let (kept, grants) = match new.report.dry_run {
+            true => (granted, old.grants),
+            false => (kept, new.grants),
+        };
         let mut policies = strings(holder.get("token_policies").unwrap_or(&holder["policies"]));
         // A granted policy is no edit.
-        policies.retain(|name| !new.grants.contains(&Grant::Policy { name: name.clone() }));
+        policies.retain(|name| !grants.contains(&Grant::Policy { name: name.clone() }));
         let query = AccessQuery {
             tokens: [TokenQuery {
                 policies,
@@ -232,10 +275,40 @@ async fn warn_of_parent(session: &VaultSession, id: &str, paths: &[GrantPath], k
     for path in paths {
         let ([rows, _], printed) = (path.remaining(&access, kept, &MountKinds::new()), path.printed());
         if !rows.is_empty() {
-            session.warn(&format!("the members keep access to {printed} {label}"));
+            session.warn(&format!("the members may keep access to {printed} {label}"));
         } else if name.is_none() || access.rows.is_none() || !access.unknown.is_empty() {
             session.warn(&format!(
                 "it is unknown whether the members keep access to {printed} {label}"
+            ));
+        }
+    }
+}
+
+/// Like a parent group's, an entity's access does not fail a removal. An unknown result is not reported, because most entities have
+/// no policies, and a delegated administrator can rarely read them.
+async fn warn_of_entity(
+    session: &VaultSession,
+    role_path: &str,
+    role: &Value,
+    paths: &[GrantPath],
+    kept: &GrantPaths,
+) {
+    let mut role = role_query(role_path, Some(role));
+    // The role's own policies are checked separately.
+    role.policies = Some(Vec::new());
+    let query = AccessQuery {
+        role: Some(role),
+        ..AccessQuery::default()
+    };
+    let access = evaluate(session, &query).await;
+    let policies: Vec<&str> = access.policies.iter().map(String::as_str).collect();
+    for path in paths {
+        let [rows, _] = path.remaining(&access, kept, &MountKinds::new());
+        if !rows.is_empty() {
+            session.warn(&format!(
+                "the application may keep access to {} through the policies of its entity and that entity's groups ({})",
+                path.printed(),
+                policies.join(", ")
             ));
         }
     }

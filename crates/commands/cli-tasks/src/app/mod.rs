@@ -326,12 +326,14 @@ impl AppOptions {
             repeats_removal = !change.access.revoke.is_empty() && !names.is_old_node;
         } else if let Some((change, app)) = update
             && app.status.state == SetupState::Edited
-            && let Ok(role) = roles::role_of(session, app).await
         {
-            repeats_removal = role
-                .live
-                .effective_access
-                .is_some_and(|access| change.access.is_gone(names, &access));
+            repeats_removal = change.access.revokes_only_paths(names);
+            if !repeats_removal && let Ok(role) = roles::role_of(session, app).await {
+                repeats_removal = role
+                    .live
+                    .effective_access
+                    .is_some_and(|access| change.access.is_gone(names, &access));
+            }
         }
         let request = AppRequest {
             repeats_removal,
