@@ -80,10 +80,11 @@ fn change_detail<'a>(entry: &AuditEntry, details: &'a PlainRecord) -> Option<&'a
 /// The path of the namespace that an entry creates, changes, deletes or restores.
 pub(crate) fn changed_namespace(entry: &AuditEntry, details: &PlainRecord) -> Option<String> {
     let name = change_detail(entry, details)?.strip_prefix("namespace ")?;
-    Some(match name.split_once(" in ") {
-        Some((name, home)) => join(namespace_path(&NamespacePath::new(home).ok()?), name),
-        None => name.to_owned(),
-    })
+    match name.split_once(" in ") {
+        Some((name, home)) => Some(join(namespace_path(&NamespacePath::new(home).ok()?), name)),
+        // `namespace id ID` is another kind of record.
+        None => (!name.starts_with("id ")).then(|| name.to_owned()),
+    }
 }
 
 pub(crate) fn changed_mount<'a>(entry: &AuditEntry, details: &'a PlainRecord) -> Option<ChangedMount<'a>> {

@@ -342,9 +342,14 @@ impl LocationFilter {
         let request = details.asked.as_ref();
         // The request of a restore has no namespace, and that of a namespace's change has its parent.
         request.is_some_and(|request| is_selected(request.namespace.as_deref().unwrap_or_default()))
-            || changed_namespace(entry, details).is_some_and(|path| is_selected(&path))
+            || changed_namespace(entry, details)
+                .is_some_and(|path| is_selected(&path) || is_selected(parent_of(&path)))
             || matches!(changed_mount(entry, details), Some(ChangedMount::Path(home, _)) if is_selected(namespace_path(&home)))
     }
+}
+
+fn parent_of(namespace: &str) -> &str {
+    namespace.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 /// The error for a mount that never existed.

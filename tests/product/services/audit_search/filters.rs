@@ -232,6 +232,10 @@ async fn a_search_finds_the_deletions_and_restores_in_its_namespace() {
             format!("put namespace, {mount_changes}, delete namespace, put namespace, put mount"),
         ),
         (
+            json!({"namespace": "eu"}),
+            "put namespace, put namespace, delete namespace, delete namespace, put namespace".to_owned(),
+        ),
+        (
             json!({"mount": "eu/de/kv"}),
             format!("{mount_changes}, delete namespace, put mount"),
         ),
