@@ -3,7 +3,7 @@
 use crate::{Engine, ISSUER, Mount, MountArgs, krl::KRL_MAGIC, published::list_issuers, settle::Settle};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
-use conclave_cli_connection::vault::{Lookup, VaultRequest};
+use conclave_cli_connection::vault::VaultRequest;
 use conclave_cli_io::{
     CliError,
     input::Confirmation,
@@ -82,7 +82,6 @@ enum SingleMountAction {
     /// Confirm that no revocation from after the backup, or from before a CA's import, is missing
     ///
     /// While a list is withheld, it confirms only the restore. A token needs `update` on crl/confirm, or on krl/confirm for SSH.
-    /// To confirm an import, it also needs `read` on revocation-status.
     Confirm {
         /// Only for the CRL of the issuer with this name or ID. Default: all
         #[arg(long, value_name = "ISSUER")]
@@ -368,7 +367,7 @@ async fn confirm(
     confirmation: &Confirmation,
     format: Format,
 ) -> Result<(), CliError> {
-    let mut fields = match (issuer, engine) {
+    let fields = match (issuer, engine) {
         (None, _) => json!({}),
         (Some(issuer), Engine::Pki) if !issuer.is_empty() => json!({"issuer_ref": issuer}),
         (Some(_), _) => {
@@ -380,36 +379,24 @@ async fn confirm(
     confirmation.require(&format!(
         "Confirm that no revocation of {mount} is missing? A certificate whose revocation was lost is then valid again."
     ))?;
-    // An operator who settles a restore says nothing about the time before an import, so that needs its own confirmation.
-    let request = VaultRequest::read(&mount.route("revocation-status"));
-    let is_for_restore = match mount.session.look_up::<RevocationStatus>(request).await? {
-        Lookup::Found(status) => lists_of(&status, issuer)
-            .iter()
-            .any(|list| list.restore_time.is_some()),
-        Lookup::Missing | Lookup::Denied => true,
-    };
-    if is_for_restore {
-        fields["only"] = json!("restore");
-    }
     let path = mount.route(&format!("{}/confirm", engine.list()));
-    // An older node warns about `only`, but has only restores to confirm.
-    let request = VaultRequest::write(&path, &fields).idempotent();
-    let status: RevocationStatus = mount.session.send_quietly(request).await?.data()?;
-    let may_be_missing = is_for_restore
-        && lists_of(&status, issuer)
-            .iter()
-            .any(|list| list.import_time.is_some());
+    // This is not idempotent: after it has settled a restore, a second attempt would confirm an import.
+    let request = VaultRequest::write(&path, &fields);
+    let status: RevocationStatus = mount.session.send(request).await?.data()?;
+    let may_be_missing = lists_of(&status, issuer)
+        .iter()
+        .any(|list| list.import_time.is_some());
     if may_be_missing {
         format.warn(&format!(
             "what an imported CA of {mount} revoked before its import is still unknown; run `{}` with its last list from before \
-             then. If it revoked nothing, confirm again when no list is withheld, with a token that may read revocation-status",
+             then. If it revoked nothing, confirm again when no list is withheld",
             mount.command("revocation import FILE")
         ));
     }
     let subject = issuer.map_or_else(|| mount.to_string(), |issuer| format!("{issuer} in {mount}"));
     let result = json!({"confirmed": true, "may_be_missing": may_be_missing});
     format.print(&result, || match may_be_missing {
-        true => format!("The restore is settled for {subject}."),
+        true => format!("Confirmed. No list of {subject} is withheld."),
         false => format!("The revocations of {subject} count as complete."),
     })
 }

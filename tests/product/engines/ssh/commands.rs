@@ -231,7 +231,7 @@ async fn another_mounts_krl_completes_an_import_and_a_confirmation_settles_only_
     station.succeed("setup");
     write_role(&root, json!({})).await;
     let pair = key_pair(&root, "ed25519", 0).await;
-    for mount in ["first", "second"] {
+    for mount in ["first", "second", "third"] {
         root.post(&format!("sys/mounts/{mount}"), json!({"type": "ssh"}))
             .await
             .expect(204);
@@ -271,8 +271,25 @@ async fn another_mounts_krl_completes_an_import_and_a_confirmation_settles_only_
     );
     station.succeed("revocation confirm --yes --mount second");
     assert_eq!(doubts("second").await, [false, true]);
-    station.succeed("revocation import last --mount second");
+    station.write("ca", pair["private_key"].as_str().expect("a key"));
+    station.write("ca.pub", pair["public_key"].as_str().expect("a key"));
+    for (arguments, is_from_a_mount) in [
+        ("revocation import last --mount second", true),
+        ("issuer import a ca --krl last --mount fourth", true),
+        ("issuer import a ca --krl old --mount fifth", false),
+    ] {
+        let output = station.run(station.cluster.command(), arguments);
+        assert_succeeded(arguments, &output);
+        let has_warning = String::from_utf8_lossy(&output.stderr).contains("had all revocations");
+        assert_eq!(has_warning, is_from_a_mount, "{arguments}: {output:?}");
+    }
     assert_eq!(doubts("second").await, [false, false]);
+
+    // Release 0.4 sends this to settle a restore.
+    for expected in [[false, true], [false, false]] {
+        root.post("third/krl/confirm", json!({})).await.expect(200);
+        assert_eq!(doubts("third").await, expected);
+    }
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ const ISSUER_REF: Field = field(
 const ONLY: Field = field(
     "only",
     Kind::Text,
-    "`restore` or `import`: the one cause of doubt to confirm. By default, both.",
+    "`restore` or `import`: the one cause of doubt to confirm. By default, the restore while a selected CRL is withheld, and otherwise the import.",
 );
 const CERTIFICATES: Field = field(
     "certificates",
@@ -135,18 +135,25 @@ async fn confirm(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         "" => lists::owners(&authority),
         reference => vec![authority.issuer(reference)?],
     };
+    let specs: Vec<_> = issuers
+        .iter()
+        .map(|issuer| lists::spec(issuer, &config))
+        .collect();
+    let store = scope.certificates();
+    let status = store.snapshot().await?.revocation_status(&specs)?;
+    // An operator who settles a restore says nothing about the time before an import, so that needs its own confirmation.
+    let is_for_restore = match only.as_str() {
+        "" => status.lists.iter().any(|list| list.restore_time.is_some()),
+        cause => cause == "restore",
+    };
     if only != "import" {
-        let specs: Vec<_> = issuers
-            .iter()
-            .map(|issuer| lists::spec(issuer, &config))
-            .collect();
-        scope.certificates().confirm_lists(scope.caller, &specs).await?;
+        store.confirm_lists(scope.caller, &specs).await?;
     } else {
         let mut batch = Batch::default();
         batch.audit("confirmed that no revocation is missing".to_owned());
-        scope.certificates().commit(scope.caller, batch).await?;
+        store.commit(scope.caller, batch).await?;
     }
-    if only != "restore" {
+    if !is_for_restore {
         history::record(scope, &issuers, 0, true).await?;
     }
     status_response(&call, &fields.warnings(&[ISSUER_REF, ONLY])).await

@@ -108,6 +108,10 @@ impl Krl {
         }
     }
 
+    pub(crate) fn is_from_any_mount(&self) -> bool {
+        self.comment.starts_with(COMMENT_START)
+    }
+
     pub(crate) fn has_key(&self, key: &SshPublicKey) -> bool {
         let forms = Entry::all_for_key(key.blob());
         let mut sections = self

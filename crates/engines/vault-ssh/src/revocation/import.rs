@@ -40,6 +40,9 @@ use tokio::task::spawn_blocking;
 const IMPORT_BYTES_MAX: usize = 16 << 20;
 /// A longer range among the random serial numbers would revoke future certificates.
 const RANDOM_RANGE_MAX: u64 = 1 << 32;
+/// A KRL cannot report an unconfirmed import as a CRL does, because release 0.4 rejects any other text in its comment.
+const UNKNOWN_COMPLETENESS: &str = "a mount published this KRL, which does not show whether that mount had all revocations; check its \
+     `conclave ssh revocation status`, and if that is not `complete`, import the original CA's last KRL too";
 const KRL: Field = field(
     "krl",
     Kind::Base64,
@@ -94,6 +97,9 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             ));
         }
         warnings.extend(check_foreign(&issuers, new_ca.as_ref(), &krl)?);
+        if krl.is_from_any_mount() {
+            warnings.push(UNKNOWN_COMPLETENESS.to_owned());
+        }
         let (entries, added) = (krl.entry_count() as u64, store_entries(&call, krl).await?);
         // A list that names no CA can only be meant for the one issuer that waits.
         let is_implied = ids.is_empty() && new_ca.is_none() && issuers.awaiting_krl().count() == 1;

@@ -1,6 +1,6 @@
 //! Whether revocations may be missing, after a restore or the import of a CA, and the confirmation that none is.
 
-use super::list_spec;
+use super::{list_spec, withheld_warning};
 use crate::issuers::{Issuer, Issuers};
 use conclave_api::ApiResponse;
 use conclave_certificates::CertificateStore;
@@ -14,12 +14,16 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 
-const ONLY: Field =
-    field("only", Kind::Text, "Limits the confirmation to one cause.").one_of(&["restore", "import"]);
+const ONLY: Field = field(
+    "only",
+    Kind::Text,
+    "The one cause to confirm. By default, the restore while the KRL is withheld, otherwise the import.",
+)
+.one_of(&["restore", "import"]);
 const ISSUER: Field = field(
     "issuer_ref",
     Kind::Text,
-    "Limits it to the import of this issuer.",
+    "Confirms only the import of this issuer, even while the KRL is withheld.",
 );
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
@@ -46,6 +50,11 @@ async fn confirm(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let named = reference
         .map(|reference| issuers.require(&reference))
         .transpose()?;
+    // An operator who settles a restore says nothing about the time before an import, so that needs its own confirmation.
+    let is_for_restore = match only.as_str() {
+        "" => named.is_none() && withheld_warning(&call).await?.is_some(),
+        cause => cause == "restore",
+    };
     match (only.as_str(), named) {
         ("" | "restore", None) => {
             let store = CertificateStore::new(&call.app, &call.address.mounted);
@@ -60,7 +69,7 @@ async fn confirm(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             ));
         }
     }
-    if only.as_str() != "restore" {
+    if !is_for_restore {
         confirm_imports(&call, &issuers, &|issuer| {
             named.is_none_or(|named| named.id == issuer.id)
         })

@@ -142,15 +142,17 @@ async fn a_settled_restore_is_told_apart_from_an_unconfirmed_import() {
     assert_eq!(fixture.json(confirm)["may_be_missing"], false);
     assert_eq!(fixture.json(status)["may_be_missing"], false);
 
-    // The permission that release 0.4 required still settles a restore, and never an import.
+    // Release 0.4 sends this to settle a restore.
+    let response = fixture.root.post("second/crl/confirm", json!({})).await;
+    assert_eq!(response.expect(200).json()["data"]["may_be_missing"], true);
+    fixture.root.get("second/crl/pem").await.expect(200);
+
+    // The permission that release 0.4 required also confirms an import.
     let policy = r#"path "second/crl/confirm" { capabilities = ["update"] }"#;
     fixture.root.write_policy("confirm", policy).await;
     let (operator, _) = fixture.root.create_token(json!({"policies": ["confirm"]})).await;
-    for _ in 0..2 {
-        let results = fixture.rows_as(Some(&operator), "pki revocation confirm --mount second --yes");
-        assert_eq!(results[0]["may_be_missing"], true);
-    }
-    fixture.root.get("second/crl/pem").await.expect(200);
+    let results = fixture.rows_as(Some(&operator), "pki revocation confirm --mount second --yes");
+    assert_eq!(results[0]["may_be_missing"], false);
 }
 
 #[tokio::test]
