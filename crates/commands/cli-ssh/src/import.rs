@@ -59,6 +59,7 @@ struct KeyImport<'a> {
 #[serde(default)]
 struct ImportedKrl {
     entries: u64,
+    needs_confirmation: bool,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -189,7 +190,7 @@ async fn import(
     }
     let mut issuer: ImportedIssuer = result?.data()?;
     // A node of release 0.4 never sets this, and would take the request for the confirmation of a restore.
-    if issuer.awaits_krl {
+    if issuer.awaits_krl && !list.needs_confirmation {
         let request = VaultRequest::write(
             &mount.route("krl/confirm"),
             &json!({"issuer_ref": issuer.issuer_id}),

@@ -225,7 +225,7 @@ async fn setup_splits_and_trims_lists() {
 }
 
 #[tokio::test]
-async fn another_mounts_krl_completes_an_import_and_a_confirmation_settles_only_the_restore() {
+async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_restore() {
     let mut station = Workstation::start().await;
     let root = Vault::root(&station.cluster);
     station.succeed("setup");
@@ -261,8 +261,7 @@ async fn another_mounts_krl_completes_an_import_and_a_confirmation_settles_only_
         ["restore_time", "import_time"].map(|field| status["data"]["lists"][0][field].is_string())
     };
     station.fail("revocation import last --mount first", 1, "may still be missing");
-    assert_eq!(doubts("first").await, [true, false]);
-    station.fail("revocation import last --mount first", 5, "did not publish");
+    assert_eq!(doubts("first").await, [true, true]);
 
     let printed = station.succeed("revocation status --mount second");
     assert!(
@@ -273,17 +272,25 @@ async fn another_mounts_krl_completes_an_import_and_a_confirmation_settles_only_
     assert_eq!(doubts("second").await, [false, true]);
     station.write("ca", pair["private_key"].as_str().expect("a key"));
     station.write("ca.pub", pair["public_key"].as_str().expect("a key"));
-    for (arguments, is_from_a_mount) in [
-        ("revocation import last --mount second", true),
-        ("issuer import a ca --krl last --mount fourth", true),
-        ("issuer import a ca --krl old --mount fifth", false),
-    ] {
-        let output = station.run(station.cluster.command(), arguments);
-        assert_succeeded(arguments, &output);
-        let has_warning = String::from_utf8_lossy(&output.stderr).contains("had all revocations");
-        assert_eq!(has_warning, is_from_a_mount, "{arguments}: {output:?}");
+    for _ in 0..2 {
+        station.fail("revocation import last --mount second", 1, "had all revocations");
+        assert_eq!(doubts("second").await, [false, true]);
     }
+    station.succeed("revocation import old --mount second");
     assert_eq!(doubts("second").await, [false, false]);
+    station.fail("revocation import last --mount second", 5, "did not publish");
+    for (mount, krl, is_unknown) in [
+        ("fourth", "last", true),
+        ("fifth", "old", false),
+        ("fifth", "last", false),
+    ] {
+        let arguments = format!("issuer import a ca --krl {krl} --mount {mount}");
+        let output = station.run(station.cluster.command(), &arguments);
+        assert_succeeded(&arguments, &output);
+        let has_warning = String::from_utf8_lossy(&output.stderr).contains("had all revocations");
+        assert_eq!(has_warning, is_unknown, "{arguments}: {output:?}");
+        assert_eq!(doubts(mount).await, [false, is_unknown], "{arguments}");
+    }
 
     // Release 0.4 sends this to settle a restore.
     for expected in [[false, true], [false, false]] {

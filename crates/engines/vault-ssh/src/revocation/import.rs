@@ -33,6 +33,7 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 use conclave_vault_policy::Operation;
+use serde::Serialize;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::task::spawn_blocking;
 
@@ -41,8 +42,9 @@ const IMPORT_BYTES_MAX: usize = 16 << 20;
 /// A longer range among the random serial numbers would revoke future certificates.
 const RANDOM_RANGE_MAX: u64 = 1 << 32;
 /// A KRL cannot report an unconfirmed import as a CRL does, because release 0.4 rejects any other text in its comment.
-const UNKNOWN_COMPLETENESS: &str = "a mount published this KRL, which does not show whether that mount had all revocations; check its \
-     `conclave ssh revocation status`, and if that is not `complete`, import the original CA's last KRL too";
+const UNKNOWN_COMPLETENESS: &str = "a mount published this KRL, which does not show whether that mount had all revocations; if its \
+     `conclave ssh revocation status` is `complete`, run `conclave ssh revocation confirm` for this mount, and otherwise import the original \
+     CA's last KRL";
 const KRL: Field = field(
     "krl",
     Kind::Base64,
@@ -52,9 +54,17 @@ const KRL: Field = field(
 const PUBLIC_KEY: Field = field(
     "public_key",
     Kind::Text,
-    "The CA that is about to be imported. The KRL must suit it, can be another mount's, and settles no restore.",
+    "The CA that is about to be imported. The KRL must suit it, and settles no restore. A mount's KRL does not complete the import.",
 );
 const FIELDS: [Field; 2] = [KRL, PUBLIC_KEY];
+
+#[derive(Serialize)]
+struct ImportResponse {
+    #[serde(flatten)]
+    outcome: ListImport,
+    /// Whether the KRL does not complete the import of the CA in `public_key`.
+    needs_confirmation: bool,
+}
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
     let route = RouteSpec::new("Adds the entries of a KRL.")
@@ -87,6 +97,12 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         .filter_map(|(key, _)| key.as_ref().map(id_of))
         .collect();
     let mut warnings = fields.warnings(&FIELDS);
+    let is_from_a_mount = krl.is_from_any_mount();
+    let needs_confirmation = is_from_a_mount
+        && new_ca.as_ref().is_some_and(|key| {
+            let issuer = issuers.find(&id_of(key));
+            issuer.is_none_or(|issuer| issuer.awaits_krl)
+        });
     let outcome = if is_own {
         import_own(&call, &issuers, krl).await?
     } else {
@@ -97,25 +113,31 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             ));
         }
         warnings.extend(check_foreign(&issuers, new_ca.as_ref(), &krl)?);
-        if krl.is_from_any_mount() {
+        if needs_confirmation {
             warnings.push(UNKNOWN_COMPLETENESS.to_owned());
         }
         let (entries, added) = (krl.entry_count() as u64, store_entries(&call, krl).await?);
         // A list that names no CA can only be meant for the one issuer that waits.
         let is_implied = ids.is_empty() && new_ca.is_none() && issuers.awaiting_krl().count() == 1;
-        confirm_imports(&call, &issuers, &|issuer| is_implied || ids.contains(&issuer.id)).await?;
+        if !is_from_a_mount {
+            confirm_imports(&call, &issuers, &|issuer| is_implied || ids.contains(&issuer.id)).await?;
+        }
         let warning = withheld_warning(&call).await?;
         ListImport {
             entries,
             added,
-            may_be_missing: warning.is_some(),
+            may_be_missing: warning.is_some() || needs_confirmation,
             warning,
         }
     };
     warnings.extend(outcome.warning.clone());
     let issuers = Issuers::current(&call).await?;
     warnings.extend(issuers.all.iter().filter_map(|issuer| issuers.warning(issuer)));
-    Ok(envelope::ok_with_warnings(&call.caller, &outcome, &warnings))
+    let response = ImportResponse {
+        outcome,
+        needs_confirmation,
+    };
+    Ok(envelope::ok_with_warnings(&call.caller, &response, &warnings))
 }
 
 /// Entries other than serial numbers can do what `revoke-key` does, so they need its permission, except to repair a restore.
