@@ -83,7 +83,7 @@ enum SingleMountAction {
     ///
     /// While a list is withheld, it confirms only the restore. A token needs `update` on crl/confirm, or on krl/confirm for SSH.
     Confirm {
-        /// Only for the CRL of the issuer with this name or ID. Default: all
+        /// Only for the issuer with this name or ID. For SSH, that confirms only its import. Default: all
         #[arg(long, value_name = "ISSUER")]
         issuer: Option<String>,
         #[command(flatten)]
@@ -367,22 +367,42 @@ async fn confirm(
     confirmation: &Confirmation,
     format: Format,
 ) -> Result<(), CliError> {
-    let fields = match (issuer, engine) {
-        (None, _) => json!({}),
-        (Some(issuer), Engine::Pki) if !issuer.is_empty() => json!({"issuer_ref": issuer}),
-        (Some(_), _) => {
-            return Err(CliError::Usage(
-                "--issuer needs an issuer of a PKI mount; an SSH mount has one list".to_owned(),
-            ));
-        }
+    let is_for_ssh_import = engine == Engine::Ssh && issuer.is_some();
+    let fields = match issuer {
+        None => json!({}),
+        Some("") => return Err(CliError::Usage("--issuer is empty".to_owned())),
+        Some(issuer) => json!({"issuer_ref": issuer}),
     };
+    // A node of release 0.4 would take the request for the confirmation of a restore.
+    if is_for_ssh_import
+        && list_issuers(mount)
+            .await?
+            .iter()
+            .all(|issuer| issuer["awaits_krl"].is_null())
+    {
+        return Err(CliError::Invalid(format!(
+            "{mount} has no issuer, or its node is too old for --issuer"
+        )));
+    }
+    let subject = issuer.map_or_else(|| mount.to_string(), |issuer| format!("{issuer} in {mount}"));
     confirmation.require(&format!(
-        "Confirm that no revocation of {mount} is missing? A certificate whose revocation was lost is then valid again."
+        "Confirm that no revocation of {subject} is missing? A certificate whose revocation was lost is then valid again."
     ))?;
     let path = mount.route(&format!("{}/confirm", engine.list()));
     // This is not idempotent: after it has settled a restore, a second attempt would confirm an import.
     let request = VaultRequest::write(&path, &fields);
     let status: RevocationStatus = mount.session.send(request).await?.data()?;
+    // An SSH mount has one list for all its issuers.
+    if is_for_ssh_import {
+        let result = json!({"confirmed": true, "may_be_missing": status.may_be_missing});
+        return format.print(&result, || match status.may_be_missing {
+            true => format!(
+                "The import of {subject} is confirmed. Other revocations may be missing; run `{}`.",
+                mount.command("revocation status")
+            ),
+            false => format!("The revocations of {subject} count as complete."),
+        });
+    }
     let may_be_missing = lists_of(&status, issuer)
         .iter()
         .any(|list| list.import_time.is_some());
@@ -393,7 +413,6 @@ async fn confirm(
             mount.command("revocation import FILE")
         ));
     }
-    let subject = issuer.map_or_else(|| mount.to_string(), |issuer| format!("{issuer} in {mount}"));
     let result = json!({"confirmed": true, "may_be_missing": may_be_missing});
     format.print(&result, || match may_be_missing {
         true => format!("Confirmed. No list of {subject} is withheld."),

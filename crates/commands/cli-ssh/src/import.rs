@@ -190,7 +190,10 @@ async fn import(
     }
     let mut issuer: ImportedIssuer = result?.data()?;
     // A node of release 0.4 never sets this, and would take the request for the confirmation of a restore.
-    if issuer.awaits_krl && !list.needs_confirmation {
+    if issuer.awaits_krl && list.needs_confirmation {
+        let command = mount.command(&format!("revocation confirm --issuer {}", issuer.issuer_id));
+        session.warn(&format!("to confirm the import, run `{command}`"));
+    } else if issuer.awaits_krl {
         let request = VaultRequest::write(
             &mount.route("krl/confirm"),
             &json!({"issuer_ref": issuer.issuer_id}),

@@ -231,6 +231,7 @@ async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_re
     station.succeed("setup");
     write_role(&root, json!({})).await;
     let pair = key_pair(&root, "ed25519", 0).await;
+    let other = key_pair(&root, "ed25519", 0).await;
     for mount in ["first", "second", "third"] {
         root.post(&format!("sys/mounts/{mount}"), json!({"type": "ssh"}))
             .await
@@ -276,6 +277,9 @@ async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_re
         station.fail("revocation import last --mount second", 1, "had all revocations");
         assert_eq!(doubts("second").await, [false, true]);
     }
+    station.write("unnamed", foreign_krl(&[]));
+    station.succeed("revocation import unnamed --mount second");
+    assert_eq!(doubts("second").await, [false, true]);
     station.succeed("revocation import old --mount second");
     assert_eq!(doubts("second").await, [false, false]);
     station.fail("revocation import last --mount second", 5, "did not publish");
@@ -291,6 +295,25 @@ async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_re
         assert_eq!(has_warning, is_unknown, "{arguments}: {output:?}");
         assert_eq!(doubts(mount).await, [false, is_unknown], "{arguments}");
     }
+
+    // The KRL names only the first CA, and each CA needs its own confirmation.
+    station.write("other", other["private_key"].as_str().expect("a key"));
+    station.write("other.pub", other["public_key"].as_str().expect("a key"));
+    let output = station.run(
+        station.cluster.command(),
+        "issuer import b other --krl last --mount fourth",
+    );
+    let warnings = String::from_utf8_lossy(&output.stderr);
+    let advice = warnings
+        .split('`')
+        .find_map(|part| part.strip_prefix("conclave ssh "));
+    let printed = station.succeed(&format!("{} --yes", advice.expect("a command")));
+    assert!(printed.contains("Other revocations may be missing"), "{printed}");
+    assert_eq!(doubts("fourth").await, [false, true]);
+    station.succeed("revocation confirm --issuer a --yes --mount fourth");
+    assert_eq!(doubts("fourth").await, [false, false]);
+    station.succeed("revocation confirm --issuer default --yes --mount first");
+    assert_eq!(doubts("first").await, [true, false]);
 
     // Release 0.4 sends this to settle a restore.
     for expected in [[false, true], [false, false]] {

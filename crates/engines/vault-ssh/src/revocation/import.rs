@@ -43,8 +43,7 @@ const IMPORT_BYTES_MAX: usize = 16 << 20;
 const RANDOM_RANGE_MAX: u64 = 1 << 32;
 /// A KRL cannot report an unconfirmed import as a CRL does, because release 0.4 rejects any other text in its comment.
 const UNKNOWN_COMPLETENESS: &str = "a mount published this KRL, which does not show whether that mount had all revocations; if its \
-     `conclave ssh revocation status` is `complete`, run `conclave ssh revocation confirm` for this mount, and otherwise import the original \
-     CA's last KRL";
+     revocation status is `complete`, confirm the import, and otherwise import the original CA's last KRL";
 const KRL: Field = field(
     "krl",
     Kind::Base64,
@@ -107,7 +106,8 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         import_own(&call, &issuers, krl).await?
     } else {
         authorize_any_entry(&call).await?;
-        if !ids.is_empty() && new_ca.as_ref().is_some_and(|key| !ids.contains(&id_of(key))) {
+        let omits_new_ca = !ids.is_empty() && new_ca.as_ref().is_some_and(|key| !ids.contains(&id_of(key)));
+        if omits_new_ca && !is_from_a_mount {
             return Err(invalid(
                 "the KRL names only other CAs; if it is the right one, use --nothing-revoked, and then `conclave ssh revocation import`",
             ));
@@ -117,10 +117,8 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             warnings.push(UNKNOWN_COMPLETENESS.to_owned());
         }
         let (entries, added) = (krl.entry_count() as u64, store_entries(&call, krl).await?);
-        // A list that names no CA can only be meant for the one issuer that waits.
-        let is_implied = ids.is_empty() && new_ca.is_none() && issuers.awaiting_krl().count() == 1;
         if !is_from_a_mount {
-            confirm_imports(&call, &issuers, &|issuer| is_implied || ids.contains(&issuer.id)).await?;
+            confirm_imports(&call, &issuers, &|issuer| ids.contains(&issuer.id)).await?;
         }
         let warning = withheld_warning(&call).await?;
         ListImport {
