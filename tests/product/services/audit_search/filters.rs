@@ -248,7 +248,11 @@ async fn a_search_finds_the_deletions_and_restores_in_its_namespace() {
             let is_change = name.contains(" in eu") && (kind == "mount" || kind == "namespace");
             is_change.then(|| format!("{} {kind}", entry.entry.action))
         });
-        assert_eq!(Vec::from_iter(changes).join(", "), expected, "{selection}");
+        // The records of one restore are logged in the order of their keyed hashes, which differs between clusters.
+        let (mut changes, mut expected) = (Vec::from_iter(changes), Vec::from_iter(expected.split(", ")));
+        changes.sort_unstable();
+        expected.sort_unstable();
+        assert_eq!(changes, expected, "{selection}");
     }
 }
 
