@@ -40,6 +40,9 @@ pub(crate) struct ImportResponse {
     settled_restore: bool,
     #[serde(default)]
     issuer_id: String,
+    /// The KRL is another mount's, so the import of its CA stays open.
+    #[serde(default)]
+    needs_confirmation: bool,
 }
 
 /// Check and complete revocations after a restore, a failover or a CA's import
@@ -286,7 +289,7 @@ async fn send_any_list(
 
 async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) -> Result<(), CliError> {
     let (mut is_complete, mut withheld, mut rejection) = (true, Vec::new(), None);
-    let mut settled_issuers = HashSet::new();
+    let (mut settled_issuers, mut confirm_command) = (HashSet::new(), "revocation confirm");
     for list in read_lists(engine, path)? {
         let response = match send_any_list(mount, engine, &list, format).await {
             // The restore may have lost one of the file's issuers.
@@ -303,6 +306,9 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
             format.warn(warning);
         }
         withheld = response.withheld_issuers;
+        if response.needs_confirmation {
+            confirm_command = "revocation confirm --issuer NAME";
+        }
         let (mut json, mut state) = (json!(result), "");
         if response.settled_restore {
             json["settled_restore"] = json!(true);
@@ -331,7 +337,7 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
         true => Ok(()),
         false => Err(CliError::Other(format!(
             "revocations may still be missing; import the list that has them, or run `{}`",
-            mount.command("revocation confirm")
+            mount.command(confirm_command)
         ))),
     }
 }
@@ -397,7 +403,7 @@ async fn confirm(
         let result = json!({"confirmed": true, "may_be_missing": status.may_be_missing});
         return format.print(&result, || match status.may_be_missing {
             true => format!(
-                "The import of {subject} is confirmed. Other revocations may be missing; run `{}`.",
+                "Confirmed for {subject}. Other revocations may be missing; run `{}`.",
                 mount.command("revocation status")
             ),
             false => format!("The revocations of {subject} count as complete."),

@@ -261,7 +261,7 @@ async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_re
             .json();
         ["restore_time", "import_time"].map(|field| status["data"]["lists"][0][field].is_string())
     };
-    station.fail("revocation import last --mount first", 1, "may still be missing");
+    station.fail("revocation import last --mount first", 1, "confirm --issuer NAME");
     assert_eq!(doubts("first").await, [true, true]);
 
     let printed = station.succeed("revocation status --mount second");
@@ -310,6 +310,11 @@ async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_re
     let printed = station.succeed(&format!("{} --yes", advice.expect("a command")));
     assert!(printed.contains("Other revocations may be missing"), "{printed}");
     assert_eq!(doubts("fourth").await, [false, true]);
+    let status = root.get("fourth/revocation-status").await.expect(200).json();
+    assert_eq!(
+        status["warnings"],
+        json!(["the issuer a was imported, and still needs its KRL or a confirmation"])
+    );
     station.succeed("revocation confirm --issuer a --yes --mount fourth");
     assert_eq!(doubts("fourth").await, [false, false]);
     station.succeed("revocation confirm --issuer default --yes --mount first");

@@ -106,9 +106,13 @@ async fn respond_with_status(call: &Call) -> Result<ApiResponse, VaultError> {
     let snapshot = CertificateStore::new(&call.app, &call.address.mounted)
         .snapshot()
         .await?;
-    let list = list_spec(&Issuers::load(&call.app, &call.address.mounted).await?.0);
-    Ok(envelope::ok(
-        &call.caller,
-        &snapshot.revocation_status(list.as_slice())?,
-    ))
+    let issuers = Issuers::load(&call.app, &call.address.mounted).await?.0;
+    let status = snapshot.revocation_status(list_spec(&issuers).as_slice())?;
+    // The one list does not say which of its issuers wait.
+    let warnings = Vec::from_iter(
+        issuers
+            .awaiting_krl()
+            .filter_map(|issuer| issuers.warning(issuer)),
+    );
+    Ok(envelope::ok_with_warnings(&call.caller, &status, &warnings))
 }
