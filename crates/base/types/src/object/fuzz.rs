@@ -4,6 +4,7 @@ use super::{Object, ObjectError};
 use crate::plaintext::Plaintext;
 use conclave_fuzz::{explore, in_bounded_memory};
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 #[test]
 fn values() {
@@ -34,7 +35,15 @@ fn values() {
         let shown = Object::of_value(&Plaintext::new(input.to_vec()));
         let text = shown.as_str().to_owned();
         let stored = shown.into_value();
-        assert_eq!(Object::of_value(&stored).as_str(), text);
+        let shown_again = Object::of_value(&stored);
+        if read.is_ok() && stored.as_bytes() != text.as_bytes() {
+            // A wrapper is stored as its content, which does not keep how the wrapper was escaped.
+            let fields =
+                |text: &str| serde_json::from_str::<BTreeMap<String, String>>(text).expect("a wrapper");
+            assert_eq!(fields(shown_again.as_str()), fields(&text));
+        } else {
+            assert_eq!(shown_again.as_str(), text);
+        }
         if read.is_err() {
             assert!(stored.as_bytes() == input);
         }

@@ -307,6 +307,13 @@ mod tests {
     }
 
     #[test]
+    fn a_wrapper_is_unwrapped_however_it_is_escaped() {
+        assert_eq!(stored(r#"{"value":"a\/b"}"#), b"a/b");
+        assert_eq!(stored(r#"{"\u0076alue":"\u003c"}"#), b"<");
+        assert_eq!(stored(r#"{"value_base64":"\/wA="}"#), b"\xff\x00");
+    }
+
+    #[test]
     fn a_near_wrapper_is_stored_as_an_object() {
         for object in [
             r#"{"value":"{\"a\":1}"}"#,
