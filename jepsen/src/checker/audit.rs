@@ -101,23 +101,30 @@ fn check_issued_user<'a>(
 ///
 /// If the outcome of a read of the active version is lost and the secret changes before the node asks again, the
 /// node sends a new read (rule 5). Only that one decides the response, and it has no entry if that is a 304.
+/// A read of a numbered version is sent again only if that version was deleted.
 fn without_superseded_reads<'a>(
     operation: &Operation,
     positions: &[usize],
     audit: &'a [AuditEntry],
 ) -> Vec<&'a AuditEntry> {
-    let reads_active = matches!(operation.call, Call::Get | Call::Poll { .. });
     let is_unchanged = operation.response() == Some(&NodeResponse::NotModified);
     let is_change = |record: &AuditEntry| {
         let is_read = matches!(record.action.as_str(), "get" | "info" | "list");
-        record.secret == operation.secret && record.outcome == "done" && !is_read
+        let affects_read = match operation.call {
+            Call::Get | Call::Poll { .. } => !is_read,
+            Call::GetVersion { version } => {
+                record.action == "delete"
+                    || (record.action == "delete-version" && record.version == Some(version))
+            }
+            _ => false,
+        };
+        record.secret == operation.secret && record.outcome == "done" && affects_read
     };
     let is_superseded = |number: usize| {
         let (position, next) = (positions[number], positions.get(number + 1).copied());
         let record = &audit[position];
         let end = next.or(is_unchanged.then_some(audit.len()));
-        reads_active
-            && record.action == "get"
+        record.action == "get"
             && record.outcome == "done"
             && record.secret == operation.secret
             // A poll's entry for the version that the caller has is never legitimate.
@@ -434,6 +441,26 @@ mod tests {
         assert!(is_valid(poll(), NodeResponse::NotModified, &[first, None]));
         assert!(!is_valid(poll(), NodeResponse::NotModified, &[None, first]));
         assert!(!is_valid(poll(), NodeResponse::NotModified, &[second, None]));
+    }
+
+    #[test]
+    fn a_numbered_read_is_audited_twice_only_if_its_version_was_deleted_in_between() {
+        let call = Call::GetVersion { version: 1 };
+        let history = [completed_operation(0, call, 2, 3, NodeResponse::NotFound)];
+        let write = completed_operation(9, Call::Delete, 2, 3, NodeResponse::Done);
+        let verdict = |action: &str, outcome: &str, version: Option<u32>| {
+            let audit = [
+                entry_for(&history[0], "get", "done", Some(1)),
+                entry_for(&write, action, outcome, version),
+                entry_for(&history[0], "get", "not-found", Some(1)),
+            ];
+            check(&history, &audit, &[]).verdict
+        };
+        assert_eq!(verdict("delete", "done", None), Verdict::Valid);
+        assert_eq!(verdict("delete-version", "done", Some(1)), Verdict::Valid);
+        assert_eq!(verdict("delete-version", "done", Some(2)), Verdict::Invalid);
+        assert_eq!(verdict("delete-version", "refused", Some(1)), Verdict::Invalid);
+        assert_eq!(verdict("put", "done", Some(2)), Verdict::Invalid);
     }
 
     #[test]
