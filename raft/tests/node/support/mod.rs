@@ -214,6 +214,11 @@ impl TestCluster {
             cluster.start(&format!("n{number}")).await;
         }
         cluster.leader().await;
+        // A heartbeat can arrive before the first entry. Without that entry, no follower could succeed the leader.
+        for name in cluster.nodes.keys() {
+            let has_members = |status: &RaftStatus| !status.members.is_empty();
+            cluster.wait(name, "the membership", has_members).await;
+        }
         cluster
     }
 
