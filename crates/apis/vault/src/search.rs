@@ -1,6 +1,6 @@
 //! What the filtered lists of tokens, entities and users share.
 //!
-//! Only the names of entities and users are indexed, so other searches read every record. One request reads for a limited time, and
+//! A search that has no index, or builds one, reads every record. One request reads for a limited time, and
 //! its response names the record after which the next one continues.
 
 use crate::{call::Call, errors::VaultError, listing, policies::acl_for_token, query};

@@ -26,6 +26,7 @@
 //! | `capacity` | limits on the number of API keys and access tokens |
 //! | `random_text` | random bearers and handles |
 //! | `token` | the stored form of Vault tokens |
+//! | `token_index` | finding them by policy, entity, role or creator |
 //! | `root_token` | the leases of root tokens |
 //! | `browser_session` | the sessions of the web console |
 //! | `barrier_limit` | the limit on unknown callers that wait for a read barrier |
@@ -64,6 +65,7 @@ mod redeem;
 mod root_token;
 mod tailnet_key;
 mod token;
+mod token_index;
 
 pub use amend::LeaseUpdate;
 pub use anchor::Anchor;
@@ -87,6 +89,7 @@ pub use random_text::random_characters;
 pub use root_token::{ROOT_TOKEN_PATH, root_token_lease, temporary_token_lease};
 pub use tailnet_key::AccessToken;
 pub use token::{IssuingRole, Token};
+pub use token_index::TokenKey;
 
 use cache::LeaseCache;
 use capacity::{CapacityLimiter, ClientShares};
@@ -95,6 +98,7 @@ use conclave_operations::operations::Operations;
 use conclave_seal::{PlaintextCache, Sealer};
 use quota::Allowances;
 use std::{any::Any, sync::Arc};
+use token_index::TokenIndexes;
 
 /// The lease operations of a node.
 pub struct Leases {
@@ -110,6 +114,7 @@ pub struct Leases {
     shares_of_tokens: ClientShares,
     allowances: Allowances,
     cache: LeaseCache,
+    token_indexes: TokenIndexes,
 }
 
 /// A valid, decrypted lease.
@@ -152,6 +157,7 @@ impl Leases {
             shares_of_tokens: ClientShares::default(),
             allowances: Allowances::default(),
             cache: LeaseCache::default(),
+            token_indexes: TokenIndexes::default(),
         }
     }
 

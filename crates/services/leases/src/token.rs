@@ -111,6 +111,11 @@ impl Token {
         self.policies == [Self::ROOT]
     }
 
+    /// Whether it has no recorded creator, although it does not come from a login.
+    pub fn is_unattributed(&self) -> bool {
+        self.identity.is_none() && self.entity.is_none() && self.is_orphan
+    }
+
     /// Whether it can be used from this address.
     pub fn is_usable_from(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();

@@ -5,6 +5,7 @@ mod mounts;
 mod prefixes;
 mod roles;
 mod rows_read;
+mod search;
 mod ttls;
 mod wrapping;
 

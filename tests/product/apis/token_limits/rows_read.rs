@@ -15,10 +15,7 @@ const SLACK_ROWS: u64 = 100;
 const ROWS_PER_ITEM: u64 = 12;
 const ATTEMPTS: usize = 3;
 
-const NOT_MEASURED: [&str; 3] = [
-    // Nothing is indexed by policy, so this search reads every role, entity and token that the caller may list, within a
-    // time limit. Another test measures it for a caller who may list none.
-    "sys/internal/ui/policy-holders/probe",
+const NOT_MEASURED: [&str; 2] = [
     // A snapshot is a copy of all rows.
     "sys/storage/raft/snapshot",
     // Aliases are stored inside their entities, so this list also reads the entities that have none.

@@ -20,23 +20,26 @@ use conclave_proto::{
     kinds::AuthKind,
     policy_check::{PolicyHolder, PolicyHolders, UnknownHolders},
 };
-use conclave_service::{leases::Token, mounts::LocatedMount, operations::OperationError};
+use conclave_service::{
+    leases::{Lease, Token, TokenKey},
+    mounts::LocatedMount,
+    operations::OperationError,
+};
 use conclave_vault_permissions::identity::{
     entity::{self, EntityKey, SharedKey},
     group::{Group, Groups},
     search_keys,
 };
 use conclave_vault_policy::Operation;
-use std::{sync::Arc, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use tokio::{
     task::yield_now,
     time::{Instant, timeout_at},
 };
 
 const SHOWN_PER_KIND_MAX: usize = 100;
-const TOKENS_PER_PAGE: usize = 256;
 const ENTITIES_PER_PAGE: usize = 256;
-/// Tokens and mappings are not indexed by policy, so the search reads them all. It stops before clients try another node.
+/// A node's first search reads all records. It stops before clients try another node.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
 
 const DENIED: &str = "you may not list and read them all";
@@ -261,24 +264,30 @@ impl HolderSearch<'_> {
             self.add_unknown(kind, None, DENIED);
             return Ok(());
         }
-        let mut after: Option<Arc<str>> = None;
-        loop {
-            let (home, deadline) = (call.namespace_path(), call.deadline());
-            let page = call
-                .app
-                .leases
-                .list_page::<Token>(home, after.as_deref(), TOKENS_PER_PAGE, deadline);
-            let (tokens, has_more) = page.await?;
-            after = tokens.last().map(|token| token.handle.clone());
-            for token in tokens {
-                if token.content.policies.contains(&self.policy) {
-                    let accessor = Some(token.handle.to_string());
-                    self.add(new_holder(kind, token.content.display_name.clone(), accessor));
-                }
+        let policy = self.policy.clone();
+        let mut examine = |token: Lease<Token>| {
+            if Instant::now() >= self.ends_at {
+                self.add_unknown(kind, None, TOO_MANY);
+                return ControlFlow::Break(());
             }
-            if !has_more || !self.has_time_left(kind, None).await {
-                return Ok(());
+            if token.content.policies.contains(&policy) {
+                let accessor = Some(token.handle.to_string());
+                self.add(new_holder(kind, token.content.display_name.clone(), accessor));
             }
+            ControlFlow::Continue(())
+        };
+        let (home, keys) = (call.namespace_path(), [TokenKey::Policy(&policy)]);
+        let (leases, deadline) = (&call.app.leases, call.deadline());
+        match leases
+            .each_token_with(home, &keys, None, &mut examine, deadline)
+            .await
+        {
+            // The request timeout can be shorter than this search.
+            Err(OperationError::Overloaded) if Instant::now() >= deadline => {
+                self.add_unknown(kind, None, TOO_MANY);
+                Ok(())
+            }
+            outcome => outcome,
         }
     }
 

@@ -9,7 +9,7 @@ use crate::{
 };
 use conclave_api::ApiResponse;
 use conclave_proto::identity::AuditIdentity;
-use conclave_service::leases::{Lease, Token};
+use conclave_service::leases::{Lease, Token, TokenKey};
 use conclave_vault_policy::Acl;
 use serde::Serialize;
 use std::{
@@ -63,6 +63,16 @@ impl TokenFilter {
         ];
         let is_empty = sets.iter().all(|set| set.is_empty());
         (!is_empty).then_some(filter)
+    }
+
+    /// Each token that matches, or counts as unattributed, has one of these.
+    fn keys(&self) -> Vec<TokenKey<'_>> {
+        let mut keys = vec![TokenKey::Unattributed];
+        keys.extend(self.entity_ids.iter().map(|id| TokenKey::Entity(id)));
+        keys.extend(self.roles.iter().map(|role| TokenKey::Role(role)));
+        keys.extend(self.creators.iter().map(|creator| TokenKey::Creator(creator)));
+        keys.extend(self.policies.iter().map(|policy| TokenKey::Policy(policy)));
+        keys
     }
 
     /// `top` is the namespace of the caller's token.
@@ -119,10 +129,9 @@ pub(super) async fn search(
     );
     let top = call.bearer.namespace.path.as_str();
     let (mut tokens, mut next, mut unattributed) = (Vec::new(), None, 0);
-    let examine = |token: Lease<Token>| {
+    let mut examine = |token: Lease<Token>| {
         let (content, handle) = (&token.content, token.handle.clone());
-        unattributed +=
-            usize::from(content.identity.is_none() && content.entity.is_none() && content.is_orphan);
+        unattributed += usize::from(content.is_unattributed());
         if filter.matches(content, top) {
             tokens.push(token);
         }
@@ -132,8 +141,9 @@ pub(super) async fn search(
         }
         ControlFlow::Continue(())
     };
+    let (keys, after) = (filter.keys(), bounds.after.as_deref());
     app.leases
-        .each::<Token>(&namespace.home, bounds.after.as_deref(), examine, call.deadline())
+        .each_token_with(&namespace.home, &keys, after, &mut examine, call.deadline())
         .await?;
     let mut policies = Vec::new();
     for token in &tokens {
