@@ -16,6 +16,7 @@
 //! | `gaps` | what a result cannot know |
 //! | `read_windows` | counted reads at the start and end of a period |
 //! | `live` | candidates from the indexes of the live log |
+//! | `location_index` | skips the spans of the live log that are about other mounts |
 //! | `prefilter` | skips candidates without decrypting them |
 //! | `archive` | which bundles hold the pruned entries |
 //! | `bundle` | verifies and reads one bundle |
@@ -35,6 +36,7 @@ mod gaps;
 mod histogram;
 mod live;
 mod location;
+mod location_index;
 mod mount_source;
 mod mounts;
 mod path_history;

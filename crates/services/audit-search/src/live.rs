@@ -5,7 +5,7 @@ use conclave_cluster::{
     state::{AuditFilter, StateView},
 };
 use std::{
-    cmp::Reverse,
+    cmp::{Reverse, max_by_key},
     collections::{BinaryHeap, VecDeque},
     io,
 };
@@ -80,6 +80,20 @@ impl<'v> LiveCandidates<'v> {
         self.queries[*query_index].position()
     }
 
+    /// Leaves out the entries before `position`, in the direction of the scan.
+    pub(crate) fn skip_to(&mut self, position: AuditKey) {
+        let rank = |key: AuditKey| rank(key, self.newest_first);
+        self.order.clear();
+        for (query_index, query) in self.queries.iter_mut().enumerate() {
+            query.buffer.retain(|(key, _)| rank(*key) >= rank(position));
+            query.next = query
+                .next
+                .map(|next| max_by_key(next, position, |key| rank(*key)));
+            let start = query.position().map(|key| Reverse((rank(key), query_index)));
+            self.order.extend(start);
+        }
+    }
+
     /// The next entries. The batch can be empty, but it always advances the position.
     pub(crate) fn next_batch(&mut self) -> io::Result<Vec<(AuditKey, AuditRecord)>> {
         let mut batch = Vec::<(AuditKey, AuditRecord)>::new();
@@ -121,6 +135,22 @@ impl Query {
 
 /// A number that increases in the direction of the scan.
 fn rank(key: AuditKey, newest_first: bool) -> u128 {
-    let key_bits = (u128::from(key.index) << 48) | (u128::from(key.position) << 16) | u128::from(key.step);
-    if newest_first { !key_bits } else { key_bits }
+    if newest_first {
+        !key_bits(key)
+    } else {
+        key_bits(key)
+    }
+}
+
+/// A key as a number in the same order.
+pub(crate) fn key_bits(key: AuditKey) -> u128 {
+    (u128::from(key.index) << 48) | (u128::from(key.position) << 16) | u128::from(key.step)
+}
+
+pub(crate) fn key_of_bits(bits: u128) -> AuditKey {
+    AuditKey {
+        index: (bits >> 48) as u64,
+        position: (bits >> 16) as u32,
+        step: bits as u16,
+    }
 }

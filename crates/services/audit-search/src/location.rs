@@ -293,17 +293,7 @@ impl LocationFilter {
 
     /// Whether an entry stands for denied requests that may have matched, although it does not say so.
     pub(crate) fn may_be_hidden_in(&self, entry: &AuditEntry) -> bool {
-        let (OutcomeKind::Denied, Ok(Some(details))) = (entry.outcome, &entry.plain) else {
-            return false;
-        };
-        // A request about no secret matches a mount by its path, which an aggregated entry does not have.
-        let lacks_paths = match &details.subjects {
-            Some(subjects) => subjects.other > 0,
-            None => entry.attempts > 1 && details.store.is_none(),
-        };
-        !self.matches_all()
-            && self.can_match(entry.action)
-            && (details.has_unnamed_subjects() || lacks_paths && self.secret.is_none())
+        !self.matches_all() && self.can_match(entry.action) && may_hide_match(entry, self.secret.is_none())
     }
 
     fn matches_subject(&self, subject: &NamedSubject) -> bool {
@@ -312,6 +302,7 @@ impl LocationFilter {
         })
     }
 
+    /// Each way to match needs a key in [`entry_keys`](crate::location_index::entry_keys).
     pub(crate) fn matches(&self, entry: &AuditEntry, details: &PlainRecord) -> bool {
         if details
             .named_subjects()
@@ -348,7 +339,20 @@ impl LocationFilter {
     }
 }
 
-fn parent_of(namespace: &str) -> &str {
+/// Whether an entry stands for denied requests whose secrets it does not name, or with `needs_paths`, whose paths.
+pub(crate) fn may_hide_match(entry: &AuditEntry, needs_paths: bool) -> bool {
+    let (OutcomeKind::Denied, Ok(Some(details))) = (entry.outcome, &entry.plain) else {
+        return false;
+    };
+    // A request about no secret matches a mount by its path, which an aggregated entry does not have.
+    let lacks_paths = match &details.subjects {
+        Some(subjects) => subjects.other > 0,
+        None => entry.attempts > 1 && details.store.is_none(),
+    };
+    details.has_unnamed_subjects() || lacks_paths && needs_paths
+}
+
+pub(crate) fn parent_of(namespace: &str) -> &str {
     namespace.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 

@@ -3,13 +3,14 @@
 use crate::{
     caller::{IdentityFilter, PrincipalFilter},
     gaps::may_be_aggregated,
+    location_index::store_key,
     mounts::namespace_path,
     selector::{KeyMatch, Selector},
 };
 use conclave_audit::AuditEntry;
 use conclave_cluster::model::{Action, AuditRecord, NameHmac, NameKey, OutcomeKind};
 use conclave_proto::identity::AuditIdentity;
-use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
+use conclave_seal::Keyring;
 use conclave_types::name::StorePath;
 use std::{collections::HashSet, sync::OnceLock};
 
@@ -73,17 +74,16 @@ impl<'a> Prefilter<'a> {
         // A move has the key of the old name, and also matches by the new one.
         let is_move = record.action == Action::Move && record.outcome == OutcomeKind::Done;
         let key_match = self.key_match(record);
-        let is_elsewhere = |key: NameKey| {
-            (!key_match.location && self.is_in_other_store(key))
-                || (!is_move && self.other_names.contains(&key))
-        };
+        let is_elsewhere = |key: NameKey| !key_match.location && self.is_in_other_store(key);
+        let is_other_name = |key: NameKey| !is_move && self.other_names.contains(&key);
         // Any caller may have created the selected token.
         let may_create_token = matches!(record.action, Action::Grant | Action::Login);
         self.selector
             .matches_plaintext(record.time_ms, record.action, record.outcome)
             && (self.names.is_none() || key_match.location || is_move || may_be_aggregated(record))
             && (self.principals.is_none() || key_match.principal)
-            && !record.place.is_some_and(is_elsewhere)
+            && !store_key(record).is_some_and(is_elsewhere)
+            && !record.place.is_some_and(is_other_name)
             && (may_create_token || !self.other_principals.contains(&record.principal))
     }
 
@@ -133,13 +133,17 @@ impl<'a> Prefilter<'a> {
         }
     }
 
+    /// Whether the namespace with this hash can be one of those that are selected as a whole.
+    pub(crate) fn may_select_namespace(&self, namespace: NameHmac) -> bool {
+        let stores = self.stores.get_or_init(|| self.hash_stores());
+        matches!(stores, StoreHashes::Outside(namespaces) if !namespaces.contains(&namespace))
+    }
+
     fn is_in_other_store(&self, key: NameKey) -> bool {
-        // A request to any mount can change Conclave's own records.
-        key.namespace != SYSTEM_NAMESPACE
-            && match self.stores.get_or_init(|| self.hash_stores()) {
-                StoreHashes::Only(stores) => !stores.contains(&(key.namespace, key.store)),
-                StoreHashes::Outside(namespaces) => namespaces.contains(&key.namespace),
-            }
+        match self.stores.get_or_init(|| self.hash_stores()) {
+            StoreHashes::Only(stores) => !stores.contains(&(key.namespace, key.store)),
+            StoreHashes::Outside(namespaces) => namespaces.contains(&key.namespace),
+        }
     }
 
     fn hash_stores(&self) -> StoreHashes {

@@ -8,6 +8,7 @@ use crate::{
     caller::{IdentityFilter, creation_filter, principal_of_accessor},
     gaps,
     live::{FILTERS_MAX, LiveCandidates},
+    location_index::{LocationIndex, LocationIndexes, store_key},
     mounts::MountDirectory,
     prefilter::Prefilter,
     secret_history,
@@ -42,6 +43,7 @@ pub struct LogSnapshot {
     pub(crate) view: Arc<StateView>,
     pub(crate) keyring: Arc<Keyring>,
     pub(crate) commitments: CommitmentCache,
+    pub(crate) locations: Arc<LocationIndexes>,
     pub(crate) archive: Option<Arc<ArchiveReader>>,
     /// The actions of the denials that this node has counted but not yet logged.
     pub(crate) pending_denials: BTreeSet<Action>,
@@ -410,21 +412,73 @@ impl Scan<'_> {
         if self.newest_first && Some(self.start) <= log.view.meta().audit.pruned_through {
             return Ok(Flow::Continue(()));
         }
-        let mut candidates =
-            LiveCandidates::new(&log.view, self.index_filters()?, self.start, self.newest_first)?;
+        let filters = self.index_filters()?;
+        let mut locations = match &filters[..] {
+            // A filter on exact names also matches by the name key alone.
+            [filter] if self.prefilter.names.is_none() => log.locations.open(
+                &self.selector.location,
+                filter,
+                &log.keyring,
+                log.view.meta().audit.pruned_through,
+                self.newest_first,
+            ),
+            _ => None,
+        };
+        let mut candidates = LiveCandidates::new(&log.view, filters, self.start, self.newest_first)?;
         while let Some(position) = candidates.position() {
+            if let Some(next) = locations
+                .as_ref()
+                .and_then(|index| index.skip(position, &self.prefilter))
+            {
+                candidates.skip_to(next);
+                continue;
+            }
             if self.should_stop_at(position) {
                 return Ok(Flow::Break(position));
             }
             let mut batch = candidates.next_batch()?;
-            batch.retain(|(_, record)| self.count_candidate(record, true));
-            for ((key, record), entry) in batch.iter().zip(log.decrypt(&batch)?) {
+            let is_new = |index: &LocationIndex<'_>| batch.first().is_some_and(|(key, _)| index.lacks(*key));
+            let entries = match locations.as_mut() {
+                Some(index) if is_new(index) => {
+                    self.summarize_and_decrypt(index, &mut batch, candidates.position())?
+                }
+                _ => {
+                    batch.retain(|(_, record)| self.count_candidate(record, true));
+                    log.decrypt(&batch)?
+                }
+            };
+            for ((key, record), entry) in batch.iter().zip(entries) {
                 if self.offer(record, entry).is_break() {
                     return Ok(Flow::Break(*key));
                 }
             }
         }
         Ok(Flow::Continue(()))
+    }
+
+    /// Adds a batch to the index of locations. Then it keeps the candidates that may match, and returns them decrypted.
+    fn summarize_and_decrypt(
+        &mut self,
+        index: &mut LocationIndex<'_>,
+        batch: &mut Vec<(AuditKey, AuditRecord)>,
+        next: Option<AuditKey>,
+    ) -> io::Result<Vec<AuditEntry>> {
+        let (mut needed, mut are_candidates) = (Vec::new(), Vec::new());
+        for (key, record) in batch.iter() {
+            let is_candidate = self.count_candidate(record, true);
+            if is_candidate || store_key(record).is_none() {
+                needed.push((*key, record.clone()));
+                are_candidates.push(is_candidate);
+            }
+        }
+        let entries = self.log.decrypt(&needed)?;
+        index.summarize(batch, &entries, next);
+        let pairs = needed.into_iter().zip(entries).zip(are_candidates);
+        let (candidates, entries) = pairs
+            .filter_map(|(pair, is_candidate)| is_candidate.then_some(pair))
+            .unzip();
+        *batch = candidates;
+        Ok(entries)
     }
 
     /// The index queries whose union contains all matching entries of the live log.

@@ -5,6 +5,7 @@ use crate::{
     caller::{ENTITY, IdentityFilter, find_auth_mounts, moved_auth_mounts},
     gaps, invalid,
     location::LocationFilter,
+    location_index::LocationIndexes,
     mount_source::read_directory,
     mounts::MountDirectory,
     scan::{FoundEntry, LogSnapshot, ScanOptions},
@@ -43,6 +44,7 @@ pub struct AuditSearch {
     entities: Box<EntityLookup>,
     archive: Option<Arc<ArchiveReader>>,
     commitments: CommitmentCache,
+    locations: Arc<LocationIndexes>,
     slots: FairSemaphore,
 }
 
@@ -72,6 +74,7 @@ impl AuditSearch {
             entities,
             archive: archive.map(|archive| Arc::new(ArchiveReader::new(archive))),
             commitments: CommitmentCache::default(),
+            locations: Arc::default(),
             slots: FairSemaphore::new(SCANS_MAX),
         }
     }
@@ -294,6 +297,7 @@ impl AuditSearch {
             view,
             keyring,
             commitments: self.commitments.clone(),
+            locations: self.locations.clone(),
             archive: self.archive.clone(),
             pending_denials,
             _slot: slot,

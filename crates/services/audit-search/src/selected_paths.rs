@@ -135,6 +135,14 @@ impl SelectedPaths {
         Ok(())
     }
 
+    pub(crate) fn full_paths(&self) -> impl Iterator<Item = &String> {
+        self.by_full_path.keys()
+    }
+
+    pub(crate) fn accessors(&self) -> impl Iterator<Item = &String> {
+        self.accessors.iter()
+    }
+
     /// The state time before which no entry matches.
     pub(crate) fn start_ms(&self) -> Option<u64> {
         self.created_ms.filter(|_| !self.has_named_path)

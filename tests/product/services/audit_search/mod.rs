@@ -5,6 +5,7 @@ mod benchmark;
 mod filters;
 pub(crate) mod gaps;
 mod random_gaps;
+mod skipped_spans;
 
 use conclave_client::ClientError;
 use conclave_proto::{
