@@ -188,6 +188,17 @@ async fn among_many_mounts_with_secrets_the_overview_and_the_search_miss_none() 
             assert_eq!(paths, expected, "{name}");
         }
     }
+    // Searches share their list of mounts, which must follow a move.
+    let page = Page::log_in(&cluster, root.token()).await;
+    for (from, to) in [("kv-69", "a"), ("a", "b")] {
+        let request = json!({"from": from, "to": to});
+        root.post("sys/remount", request).await.expect(200);
+        for query in [format!("{to}/wanted"), format!("/v1/{to}/data/wanted")] {
+            let search = page.post("/conclave/v1/store/search", json!({ "query": query }));
+            let matches = search.await.expect(200).json()["matches"].take();
+            assert_eq!(texts(&matches, "path"), [format!("{to}/wanted")]);
+        }
+    }
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use conclave_types::{
     grants::{Action as Right, Grants},
     name::StorePath,
 };
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// With up to this many mounts, the empty ones cost little. An overview then does not wait for the name index.
 const UNFILTERED_MOUNTS_MAX: usize = 64;
@@ -30,6 +30,63 @@ pub(super) enum EmptyMounts {
     Omit,
     /// Keep them if that is faster than finding them.
     Allow,
+}
+
+/// The mounts of a search, prepared for the name index.
+struct SearchScope {
+    mounts: Vec<Arc<LocatedMount>>,
+    /// Their stores, in path order.
+    stores: Arc<[SearchedStore]>,
+    /// The position in `mounts` of each store.
+    order: Vec<usize>,
+}
+
+/// The last scope that had many mounts.
+type ScopeCache = Mutex<Option<Arc<SearchScope>>>;
+
+impl SearchScope {
+    fn new(mounts: Vec<Arc<LocatedMount>>) -> Self {
+        let mut paths: Vec<(String, usize)> = mounts.iter().map(|mount| full_path(mount)).zip(0..).collect();
+        paths.sort();
+        let order = paths.iter().map(|(_, position)| *position).collect();
+        let stores = paths.into_iter().map(|(prefix, position)| SearchedStore {
+            store: mounts[position].store(),
+            prefix,
+        });
+        let stores = stores.collect();
+        Self {
+            mounts,
+            stores,
+            order,
+        }
+    }
+
+    /// Preparing a mount costs more than searching it, and the console searches at each keystroke. The cache is kept with
+    /// the root namespace's records, so sealing drops it.
+    async fn cached(call: &Call, mounts: Vec<Arc<LocatedMount>>) -> Result<Arc<Self>, OperationError> {
+        if mounts.len() <= UNFILTERED_MOUNTS_MAX {
+            return Ok(Arc::new(Self::new(mounts)));
+        }
+        let (registry, root) = (call.app.operations.registry(), Namespace::root());
+        let records = registry.records(&root.home, call.app.deadline()).await?;
+        let cache = records.index_of::<ScopeCache, OperationError>(&[], || Ok(Mutex::default()))?;
+        let lock = || cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached_scope = lock().clone();
+        // A change of a mount replaces its `Arc`.
+        let has_mounts = |scope: &Arc<Self>| {
+            scope
+                .mounts
+                .iter()
+                .map(Arc::as_ptr)
+                .eq(mounts.iter().map(Arc::as_ptr))
+        };
+        if let Some(scope) = cached_scope.filter(has_mounts) {
+            return Ok(scope);
+        }
+        let scope = Arc::new(Self::new(mounts));
+        *lock() = Some(scope.clone());
+        Ok(scope)
+    }
 }
 
 pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeError> {
@@ -45,21 +102,17 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
         let reason = format!("has more than {} bytes", SearchSecrets::QUERY_BYTES_MAX);
         return Err(invalid_field("query", &reason));
     }
-    let (caller, mut mounts) = searchable_mounts(&call, EmptyMounts::Allow).await?;
-    mounts.sort_by_cached_key(|mount| full_path(mount));
-    let stores = mounts.iter().map(|mount| SearchedStore {
-        store: mount.store(),
-        prefix: full_path(mount),
-    });
+    let (caller, mounts) = searchable_mounts(&call, EmptyMounts::Allow).await?;
+    let scope = SearchScope::cached(&call, mounts).await?;
     let (app, query) = (&call.app, FuzzyQuery::new(&request.query));
     let page = app
         .operations
-        .search_stores(&caller, stores.collect(), query, limit, app.deadline())
+        .search_shared_stores(&caller, scope.stores.clone(), query, limit, app.deadline())
         .await?;
     let (grants, mut response) = (caller.current_grants(), SecretMatches::default());
     response.has_more = page.has_more;
     for ((position, secret), reason) in page.secrets.into_iter().zip(page.reasons) {
-        let (mount, mut secret_match) = (&mounts[position], SecretMatch::default());
+        let (mount, mut secret_match) = (&scope.mounts[scope.order[position]], SecretMatch::default());
         (secret_match.namespace, secret_match.mount) =
             (mount.namespace.path.as_str().to_owned(), mount.path.clone());
         secret_match.name = secret.name.as_str().to_owned();

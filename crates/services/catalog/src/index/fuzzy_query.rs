@@ -48,6 +48,8 @@ pub(super) struct Rank {
     path_bytes: usize,
 }
 
+/// What a path of Vault's API has between a mount and a secret's name.
+const ROUTES: [&str; 2] = ["data/", "metadata/"];
 /// The size of a description's excerpt, and how much of it may precede the match.
 const EXCERPT_BYTES: usize = 120;
 const EXCERPT_LEAD_BYTES: usize = 32;
@@ -63,6 +65,14 @@ impl FuzzyQuery {
     /// The matched parts of a path in ascending order: each a start and an exclusive end, counted in characters.
     pub fn matched_ranges(&self, path: &str) -> Vec<[usize; 2]> {
         self.for_store("").reason(path, None).ranges
+    }
+
+    /// The query for all stores, unless a word may be a path of Vault's API, whose meaning depends on the store.
+    pub(super) fn for_any_store(&self) -> Option<StoreQuery<'_>> {
+        let is_plain = |word: &String| {
+            api_path(word) == Some(word.as_str()) && !ROUTES.iter().any(|route| word.contains(route))
+        };
+        self.words.iter().all(is_plain).then(|| self.for_store(""))
     }
 
     /// Prepares the query for the paths that start with a store's `prefix`.
@@ -143,21 +153,24 @@ impl QueryWord<'_> {
 /// Turns a path of Vault's API or of a policy, such as `/v1/secret/data/app/*`, into `secret/app/`, if it is in the store
 /// with this prefix. It may omit namespaces, which clients can send in a header.
 fn without_route(word: &str, prefix: &str) -> Option<String> {
-    let path = match word.split_once("://") {
-        Some((_, address)) => address.split_once('/')?.1,
-        None => word.trim_start_matches('/'),
-    };
-    let path = path.strip_prefix("v1/").unwrap_or(path).trim_end_matches('*');
+    let path = api_path(word)?;
     let starts = prefix.match_indices('/').map(|(slash, _)| slash + 1);
     let mounts = [0].into_iter().chain(starts).map(|start| &prefix[start..]);
     let (mount, name) = mounts
         .filter(|mount| !mount.is_empty())
         .find_map(|mount| Some((mount, path.strip_prefix(mount)?)))?;
-    let without_route = name
-        .strip_prefix("data/")
-        .or_else(|| name.strip_prefix("metadata/"));
+    let without_route = ROUTES.iter().find_map(|route| name.strip_prefix(route));
     let path = format!("{mount}{}", without_route.unwrap_or(name));
     (path != word).then_some(path)
+}
+
+/// A word without a URL's origin, the API's version and a policy's wildcard.
+fn api_path(word: &str) -> Option<&str> {
+    let path = match word.split_once("://") {
+        Some((_, address)) => address.split_once('/')?.1,
+        None => word.trim_start_matches('/'),
+    };
+    Some(path.strip_prefix("v1/").unwrap_or(path).trim_end_matches('*'))
 }
 
 /// Merges byte ranges of a text into ascending ranges of characters.

@@ -59,23 +59,40 @@ impl NameIndex {
         };
         let (mut scan_order, mut is_complete) = (0, true);
         let (mut path, mut hit_positions) = (String::new(), BTreeMap::<&StorePath, usize>::new());
+        let common_query = query.for_any_store();
+        let (mut locked_state, mut batch_end) = (None, 0);
         for (position, SearchedStore { store, prefix }) in stores.iter().enumerate() {
             let (mut is_listed, mut is_readable) =
                 (in_store(store, is_listed), in_store(store, is_metadata_readable));
-            let query = query.for_store(prefix);
+            let mut store_query = None;
+            let query = match &common_query {
+                Some(query) => query,
+                None => store_query.insert(query.for_store(prefix)),
+            };
             path.clear();
             push_folded(&mut path, prefix);
             let prefix_bytes = path.len();
             let mut resume_at = Some(String::new());
-            // The lock is released between batches, so that the index can follow writes.
             while let Some(from) = resume_at.take() {
-                let state = self.current()?;
+                // The lock is released between batches, so that the index can follow writes.
+                let state = match locked_state.take().filter(|_| scan_order < batch_end) {
+                    Some(state) => state,
+                    None => {
+                        batch_end = scan_order + Self::SCAN_BATCH;
+                        self.current()?
+                    }
+                };
+                let state = &*locked_state.insert(state);
                 is_complete = state.is_complete();
                 let Some(store_view) = state.names.present(store) else {
                     break;
                 };
-                let (mut last, batch_end) = (None, scan_order + Self::SCAN_BATCH);
-                for entry in store_view.by_name().starting_at(&from).take(Self::SCAN_BATCH) {
+                let mut last = None;
+                for entry in store_view
+                    .by_name()
+                    .starting_at(&from)
+                    .take(batch_end - scan_order)
+                {
                     (last, scan_order) = (Some(entry), scan_order + 1);
                     path.truncate(prefix_bytes);
                     push_folded(&mut path, entry.name());
@@ -100,6 +117,7 @@ impl NameIndex {
                 }
             }
         }
+        drop(locked_state);
         let (hits, has_more) = best.finish();
         let mut page = FuzzyPage {
             secrets: Vec::new(),

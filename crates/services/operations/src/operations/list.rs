@@ -250,6 +250,19 @@ impl Operations {
         limit: usize,
         deadline: Instant,
     ) -> Result<FuzzyPage, OperationError> {
+        self.search_shared_stores(caller, stores.into(), query, limit, deadline)
+            .await
+    }
+
+    /// Like [`Self::search_stores`], for a list that several searches use.
+    pub async fn search_shared_stores(
+        &self,
+        caller: &Caller,
+        stores: Arc<[SearchedStore]>,
+        query: FuzzyQuery,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<FuzzyPage, OperationError> {
         let subject = Subject::Other("a search of all mounts");
         let call = Call::begin(self, caller, Action::List, subject, deadline).await?;
         // A token without access to any mount has no grants. It is a known caller, and finds nothing.
