@@ -14,7 +14,7 @@ use conclave_proto::certificates::{
 };
 use conclave_proto::kinds::EngineKind;
 use conclave_service::mounts::{Engine, EngineType, LocatedMount};
-use conclave_types::{calendar, name::StorePath};
+use conclave_types::{calendar, name::StorePath, shell::shell_word};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use std::{
@@ -247,16 +247,19 @@ async fn check_mount(
 }
 
 fn unconfirmed_import(engine: &str, mount: &str, list: &ListSpec) -> CertificateProblem {
-    let ca = if list.issuer.is_empty() {
-        "a CA"
-    } else {
-        list.issuer.as_str()
+    // A KRL is for all issuers of its mount. Without `--issuer`, a confirmation would be too.
+    let (ca, confirm) = match list.issuer.as_str() {
+        "" => ("a CA", "revocation confirm --issuer NAME".to_owned()),
+        issuer => (
+            issuer,
+            format!("revocation confirm --issuer {}", shell_word(issuer)),
+        ),
     };
     let message = format!("Revocations may be missing: {ca} in {mount} was imported without its list");
     let advice = format!(
         "Run {} with its last one, or, if it has revoked nothing, {}.",
         mount_command(engine, "revocation import FILE", mount),
-        mount_command(engine, "revocation confirm", mount)
+        mount_command(engine, &confirm, mount)
     );
     CertificateProblem::new(CertificateProblem::IMPORT, mount, message, &advice)
 }

@@ -148,7 +148,7 @@ async fn why_not_back(api: &Api, parent: &str, name: &str, to_ms: u64) -> Result
     let mounts = VisibleMounts::read(api, Some(parent)).await?;
     let mut reason = "it was deleted since that time".to_owned();
     let mut commands = if last.is_some_and(is_arrival) {
-        reason.push_str(", and a new one at its path has none of its data");
+        reason.push_str(", and a new one at its path has none of its data. Deleting the new one removes its own secrets and logins");
         mounts.delete_namespace(&path)
     } else {
         mounts.free(&Location::new(Some(parent), Some(name)), None)

@@ -181,8 +181,11 @@ pub(crate) fn lists_of<'a>(
 async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> {
     let status = read_status(mount).await?;
     let mut effects = Vec::new();
+    // Each imported CA has its own earlier list.
+    let mut confirm_command = "revocation confirm --issuer NAME";
     if status.lists.iter().any(|list| list.restore_time.is_some()) {
         effects.push("Lists whose revocations may be missing are withheld");
+        confirm_command = "revocation confirm";
     }
     if status.lists.iter().any(|list| list.import_time.is_some()) {
         effects.push("An imported CA's list lacks its earlier revocations");
@@ -199,7 +202,7 @@ async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> 
                 "{text}\n\n{}. Run `{}` with the last published one, or `{}`.{}",
                 effects.join(". "),
                 mount.command("revocation import FILE"),
-                mount.command("revocation confirm"),
+                mount.command(confirm_command),
                 if effects.len() > 1 {
                     " Do that for the restore first, and then for the import."
                 } else {

@@ -191,7 +191,11 @@ async fn import(
     let mut issuer: ImportedIssuer = result?.data()?;
     // A node of release 0.4 never sets this, and would take the request for the confirmation of a restore.
     if issuer.awaits_krl && list.needs_confirmation {
-        let command = mount.command(&format!("revocation confirm --issuer {}", issuer.issuer_id));
+        let label = match issuer.issuer_name.as_str() {
+            "" => issuer.issuer_id.as_str(),
+            name => name,
+        };
+        let command = mount.command(&format!("revocation confirm --issuer {label}"));
         session.warn(&format!("to confirm the import, run `{command}`"));
     } else if issuer.awaits_krl {
         let request = VaultRequest::write(

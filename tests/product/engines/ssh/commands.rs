@@ -315,6 +315,8 @@ async fn a_mounts_krl_completes_no_import_and_a_confirmation_settles_only_the_re
         status["warnings"],
         json!(["the issuer a was imported, and still needs its KRL or a confirmation"])
     );
+    let printed = station.succeed("revocation status --mount fourth");
+    assert!(printed.contains("confirm --issuer NAME"), "{printed}");
     station.succeed("revocation confirm --issuer a --yes --mount fourth");
     assert_eq!(doubts("fourth").await, [false, false]);
     station.succeed("revocation confirm --issuer default --yes --mount first");
