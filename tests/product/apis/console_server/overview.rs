@@ -188,8 +188,21 @@ async fn among_many_mounts_with_secrets_the_overview_and_the_search_miss_none() 
             assert_eq!(paths, expected, "{name}");
         }
     }
-    // Searches share their list of mounts, which must follow a move.
+    // The best matches are in other mounts than the first, and equal ones are in path order.
     let page = Page::log_in(&cluster, root.token()).await;
+    for (query, limit, expected, has_more) in [
+        ("filler", 2, vec!["kv-0/filler", "kv-1/filler"], true),
+        ("", 3, vec!["kv-0/filler", "kv-1/filler", "kv-10/filler"], true),
+        ("wanted", 2, vec!["kv-69/wanted", "secret/wanted"], true),
+        ("kv-69/", 2, vec!["kv-69/filler", "kv-69/wanted"], false),
+    ] {
+        let request = json!({"query": query, "limit": limit});
+        let search = page.post("/conclave/v1/store/search", request).await;
+        let search = search.expect(200).json();
+        assert_eq!(texts(&search["matches"], "path"), expected, "{query}");
+        assert_eq!(search["has_more"], has_more, "{query}");
+    }
+    // Searches share the paths of mounts, which must follow a move.
     for (from, to) in [("kv-69", "a"), ("a", "b")] {
         let request = json!({"from": from, "to": to});
         root.post("sys/remount", request).await.expect(200);

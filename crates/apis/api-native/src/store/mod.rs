@@ -5,6 +5,7 @@
 //! | `mount` | resolving a request's location, and authorizing the caller in it |
 //! | `read` | listings, metadata and values |
 //! | `search` | the fuzzy search of all mounts |
+//! | `searched_mounts` | the mounts that it and the overview visit |
 //! | `overview` | the secrets that are due or were written last, in all mounts |
 //! | `write` | new versions, and the active version |
 //! | `delete` | deleting, undeleting and destroying |
@@ -22,6 +23,7 @@ pub(super) mod read;
 pub(super) mod recover;
 pub(super) mod rename;
 pub(super) mod search;
+mod searched_mounts;
 pub(super) mod write;
 
 use crate::{audit::invalid_field, call::Json, errors::NativeError};

@@ -1,6 +1,6 @@
 //! The handler for the console's start page: the secrets that are due or were written last, in all KV mounts.
 
-use super::search::{EmptyMounts, full_path, searchable_mounts};
+use super::searched_mounts::{Purpose, full_path, searchable_mounts};
 use crate::{
     call::{Call, Json},
     errors::NativeError,
@@ -19,7 +19,7 @@ const LISTED_SECRETS_MAX: usize = 20;
 
 pub(crate) async fn overview(call: Call) -> Result<Json<Overview>, NativeError> {
     // The names of an empty mount's former secrets would count against the limit of an exhaustive overview.
-    let (caller, mounts) = searchable_mounts(&call, EmptyMounts::Omit).await?;
+    let (caller, mounts) = searchable_mounts(&call, Purpose::Overview).await?;
     let (mut stores, mut by_accessor) = (Vec::new(), HashMap::with_capacity(mounts.len()));
     for mount in &mounts {
         stores.push(mount.store());

@@ -2,12 +2,12 @@
 
 use super::{
     FuzzyQuery, IndexError, ListedSecret, MatchReason, NameIndex, QueryResult,
-    fuzzy_query::{Rank, push_folded},
+    fuzzy_query::{Rank, StoreQuery, push_folded},
     in_store,
     sorted::successor,
-    table::FoundEntry,
+    table::{EntryRef, FoundEntry},
 };
-use conclave_types::name::{FullName, StorePath};
+use conclave_types::name::{FullName, SecretName, StorePath};
 use std::collections::BTreeMap;
 
 /// A store to search.
@@ -59,55 +59,32 @@ impl NameIndex {
         };
         let (mut scan_order, mut is_complete) = (0, true);
         let (mut path, mut hit_positions) = (String::new(), BTreeMap::<&StorePath, usize>::new());
-        let common_query = query.for_any_store();
-        let (mut locked_state, mut batch_end) = (None, 0);
         for (position, SearchedStore { store, prefix }) in stores.iter().enumerate() {
             let (mut is_listed, mut is_readable) =
                 (in_store(store, is_listed), in_store(store, is_metadata_readable));
-            let mut store_query = None;
-            let query = match &common_query {
-                Some(query) => query,
-                None => store_query.insert(query.for_store(prefix)),
-            };
+            let query = query.for_store(prefix);
             path.clear();
             push_folded(&mut path, prefix);
             let prefix_bytes = path.len();
             let mut resume_at = Some(String::new());
+            // The lock is released between batches, so that the index can follow writes.
             while let Some(from) = resume_at.take() {
-                // The lock is released between batches, so that the index can follow writes.
-                let state = match locked_state.take().filter(|_| scan_order < batch_end) {
-                    Some(state) => state,
-                    None => {
-                        batch_end = scan_order + Self::SCAN_BATCH;
-                        self.current()?
-                    }
-                };
-                let state = &*locked_state.insert(state);
+                let state = self.current()?;
                 is_complete = state.is_complete();
                 let Some(store_view) = state.names.present(store) else {
                     break;
                 };
-                let mut last = None;
-                for entry in store_view
-                    .by_name()
-                    .starting_at(&from)
-                    .take(batch_end - scan_order)
-                {
+                let (mut last, batch_end) = (None, scan_order + Self::SCAN_BATCH);
+                for entry in store_view.by_name().starting_at(&from).take(Self::SCAN_BATCH) {
                     (last, scan_order) = (Some(entry), scan_order + 1);
                     path.truncate(prefix_bytes);
                     push_folded(&mut path, entry.name());
                     // The filters evaluate policies, so they run only for secrets that would be kept at their best rank.
-                    let mut rank = query.rank(&path, entry.metadata());
-                    if !rank.is_some_and(|rank| best.would_keep(rank)) {
-                        continue;
-                    }
-                    let Some(mut hit) = entry.to_found_if(&mut is_listed) else {
-                        continue;
-                    };
-                    if hit.entry.metadata.is_some() && !is_readable(&hit.entry.name) {
-                        (hit.entry.metadata, rank) = (None, query.rank(&path, None));
-                    }
-                    if let Some(rank) = rank {
+                    let rank = query.rank(&path, entry.metadata());
+                    if let Some(rank) = rank.filter(|rank| best.would_keep(*rank))
+                        && let Some((rank, hit)) =
+                            visible_match(entry, rank, &query, &path, &mut is_listed, &mut is_readable)
+                    {
                         best.insert(rank, scan_order, hit);
                         hit_positions.entry(store).or_insert(position);
                     }
@@ -117,7 +94,6 @@ impl NameIndex {
                 }
             }
         }
-        drop(locked_state);
         let (hits, has_more) = best.finish();
         let mut page = FuzzyPage {
             secrets: Vec::new(),
@@ -143,6 +119,22 @@ impl NameIndex {
             is_complete,
         })
     }
+}
+
+/// A match as the caller may see it, after its rank without the metadata that the caller may not read.
+pub(super) fn visible_match(
+    entry: EntryRef<'_>,
+    mut rank: Rank,
+    query: &StoreQuery<'_>,
+    path: &str,
+    is_listed: impl FnOnce(&SecretName) -> bool,
+    is_readable: impl FnOnce(&SecretName) -> bool,
+) -> Option<(Rank, FoundEntry)> {
+    let mut hit = entry.to_found_if(is_listed)?;
+    if hit.entry.metadata.is_some() && !is_readable(&hit.entry.name) {
+        (hit.entry.metadata, rank) = (None, query.rank(path, None)?);
+    }
+    Some((rank, hit))
 }
 
 /// The best matches so far. One more than `limit` shows whether more match.

@@ -15,6 +15,7 @@
 //! | `folders` | listing of folders and tags |
 //! | `selection_queries` | the result pages of a selection |
 //! | `fuzzy_word`, `fuzzy_query`, `fuzzy_search` | ranks the secrets of several stores by a typed query |
+//! | `fuzzy_stores` | narrows that search to the stores with the best matches |
 //! | `versions` | the cache of listed secrets' versions |
 //! | `walk` | listings by a token's list rules |
 //!
@@ -32,6 +33,7 @@ mod entry;
 mod folders;
 mod fuzzy_query;
 mod fuzzy_search;
+mod fuzzy_stores;
 mod fuzzy_word;
 mod names;
 mod paths;
@@ -48,6 +50,7 @@ mod walk;
 
 pub use fuzzy_query::{FuzzyQuery, MatchReason};
 pub use fuzzy_search::{FuzzyPage, SearchedStore};
+pub use fuzzy_stores::{PrefixLookup, StorePrefixes};
 pub use paths::OrderBy;
 pub use prefix_scan::Depth;
 pub use selection::{Kind, Pagination, Selection};
@@ -298,6 +301,11 @@ impl NameIndex {
             .unwrap_or_else(PoisonError::into_inner)
             .names
             .len()
+    }
+
+    /// Like [`Self::len`], but it does not wait for an update, and then returns `None`.
+    pub fn try_len(&self) -> Option<usize> {
+        self.state.try_read().ok().map(|state| state.names.len())
     }
 
     /// Whether the index holds no names.

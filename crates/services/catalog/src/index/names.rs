@@ -107,6 +107,10 @@ impl Names {
         Some(index.view(&self.table))
     }
 
+    pub(super) fn table(&self) -> &EntryTable {
+        &self.table
+    }
+
     /// The stores that have a secret, in order.
     pub(super) fn store_paths(&self) -> Vec<Arc<StorePath>> {
         self.stores.keys().cloned().collect()

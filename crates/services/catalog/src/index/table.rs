@@ -117,8 +117,17 @@ impl EntryTable {
 
     /// Iterates over all secrets, in no meaningful order.
     pub fn entries(&self) -> impl Iterator<Item = EntryRef<'_>> {
-        let slots = (0..self.pages.len() * PAGE_ROWS).map(Slot::new);
+        self.entries_in(0..usize::MAX)
+    }
+
+    /// The secrets in a range of slots. A secret that is replaced keeps its slot.
+    pub fn entries_in(&self, slots: Range<usize>) -> impl Iterator<Item = EntryRef<'_>> {
+        let slots = (slots.start..slots.end.min(self.slot_count())).map(Slot::new);
         slots.filter_map(|slot| self.get_if_occupied(slot))
+    }
+
+    pub fn slot_count(&self) -> usize {
+        self.pages.len() * PAGE_ROWS
     }
 
     /// Caches `hit.versions`, unless the secret has left its slot or a newer summary is cached.

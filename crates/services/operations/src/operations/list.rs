@@ -9,7 +9,8 @@ use super::{
 use conclave_audit::Subject;
 use conclave_catalog::index::{
     DirectoryListing, FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage,
-    NameIndex, QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, VersionedPage, WalkedPage,
+    NameIndex, QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, StorePrefixes,
+    VersionedPage, WalkedPage,
 };
 use conclave_cluster::{command::MetadataRead, model::Action};
 use conclave_process::telemetry::in_current_span;
@@ -250,19 +251,6 @@ impl Operations {
         limit: usize,
         deadline: Instant,
     ) -> Result<FuzzyPage, OperationError> {
-        self.search_shared_stores(caller, stores.into(), query, limit, deadline)
-            .await
-    }
-
-    /// Like [`Self::search_stores`], for a list that several searches use.
-    pub async fn search_shared_stores(
-        &self,
-        caller: &Caller,
-        stores: Arc<[SearchedStore]>,
-        query: FuzzyQuery,
-        limit: usize,
-        deadline: Instant,
-    ) -> Result<FuzzyPage, OperationError> {
         let subject = Subject::Other("a search of all mounts");
         let call = Call::begin(self, caller, Action::List, subject, deadline).await?;
         // A token without access to any mount has no grants. It is a known caller, and finds nothing.
@@ -288,6 +276,31 @@ impl Operations {
             .read_whole_index(caller, (applied_index, now_ms), deadline, read)
             .await?;
         Ok(page)
+    }
+
+    /// The sorted stores in which [`Self::search_stores`] finds the same as in all, in this node's applied state. It audits
+    /// nothing, so the result must only narrow a search.
+    pub fn best_stores<'a>(
+        &'a self,
+        caller: &'a Caller,
+        prefixes: Arc<StorePrefixes>,
+        query: FuzzyQuery,
+        limit: usize,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<Arc<StorePath>>, OperationError>> {
+        let read = move |index: &NameIndex, grants: &Grants, _: u64| {
+            let is_listed = |name: &FullName| grants.walk(name, 0).shows_secret;
+            let is_readable = |name: &FullName| grants.allows(Right::Info, name);
+            index.best_stores(&prefixes, &query, limit, &is_listed, &is_readable)
+        };
+        let view = self.cluster.view();
+        let position = (view.applied_index().unwrap_or(0), view.time_ms());
+        async move { Ok(self.read_whole_index(caller, position, deadline, read).await?.0) }.boxed()
+    }
+
+    /// The number of secrets in all stores. 0 while this node does not know it.
+    pub fn estimated_secret_count(&self) -> usize {
+        self.index.try_len().unwrap_or(0)
     }
 
     /// The stores that have a secret in this node's applied state, in order. `None` if any store may have one. It checks no
