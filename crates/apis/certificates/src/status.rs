@@ -256,11 +256,17 @@ fn unconfirmed_import(engine: &str, mount: &str, list: &ListSpec) -> Certificate
         ),
     };
     let message = format!("Revocations may be missing: {ca} in {mount} was imported without its list");
-    let advice = format!(
+    let mut advice = format!(
         "Run {} with its last one, or, if it has revoked nothing, {}.",
         mount_command(engine, "revocation import FILE", mount),
         mount_command(engine, &confirm, mount)
     );
+    if list.issuer.is_empty() {
+        advice = format!(
+            "{} names it. {advice}",
+            mount_command(engine, "revocation status", mount)
+        );
+    }
     CertificateProblem::new(CertificateProblem::IMPORT, mount, message, &advice)
 }
 

@@ -292,7 +292,7 @@ async fn send_any_list(
 
 async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) -> Result<(), CliError> {
     let (mut is_complete, mut withheld, mut rejection) = (true, Vec::new(), None);
-    let (mut settled_issuers, mut confirm_command) = (HashSet::new(), "revocation confirm");
+    let (mut settled_issuers, mut confirm_command) = (HashSet::new(), "revocation confirm".to_owned());
     for list in read_lists(engine, path)? {
         let response = match send_any_list(mount, engine, &list, format).await {
             // The restore may have lost one of the file's issuers.
@@ -310,7 +310,9 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
         }
         withheld = response.withheld_issuers;
         if response.needs_confirmation {
-            confirm_command = "revocation confirm --issuer NAME";
+            "revocation confirm --issuer NAME".clone_into(&mut confirm_command);
+        } else if result.may_be_missing && !response.settled_restore && !response.issuer_id.is_empty() {
+            confirm_command = format!("revocation confirm --issuer {}", response.issuer_id);
         }
         let (mut json, mut state) = (json!(result), "");
         if response.settled_restore {
@@ -340,7 +342,7 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
         true => Ok(()),
         false => Err(CliError::Other(format!(
             "revocations may still be missing; import the list that has them, or run `{}`",
-            mount.command(confirm_command)
+            mount.command(&confirm_command)
         ))),
     }
 }

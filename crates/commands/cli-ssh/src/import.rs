@@ -2,7 +2,7 @@
 
 use crate::files;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use conclave_cli_admin::text::{file_name, read_text};
 use conclave_cli_connection::vault::VaultRequest;
 use conclave_cli_io::{CliError, output::Format};
@@ -26,6 +26,7 @@ const UNENCRYPTED_HEADER: &[u8] = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none
 /// It creates the mount if needed, as `setup` does. Repeat it after a failure. A token needs `update` on krl/import, revoke-key,
 /// issuers/import/NAME and krl/confirm.
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("history").required(true)))]
 pub(crate) struct Import {
     /// Its name
     name: String,
@@ -33,10 +34,10 @@ pub(crate) struct Import {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// The KRL that hosts have as RevokedKeys
-    #[arg(long, value_name = "FILE", required_unless_present = "nothing_revoked")]
+    #[arg(long, value_name = "FILE", group = "history")]
     krl: Option<PathBuf>,
     /// Confirm that none of its certificates is revoked, instead of --krl
-    #[arg(long, conflicts_with = "krl")]
+    #[arg(long, group = "history")]
     nothing_revoked: bool,
     /// Read the key's password from this file, or "-" for standard input. Default: ask
     #[arg(long, value_name = "FILE")]

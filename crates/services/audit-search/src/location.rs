@@ -358,7 +358,16 @@ pub(crate) fn parent_of(namespace: &str) -> &str {
 
 /// The error for a mount that never existed.
 pub(crate) fn unknown_mount(text: &str) -> OperationError {
-    invalid("mount", format!("no current or deleted mount matches {text:?}"))
+    let hint = match text.contains('*') {
+        true => {
+            "; a pattern matches only mounts with secrets or keys, by their paths in the selected namespace"
+        }
+        false => "",
+    };
+    invalid(
+        "mount",
+        format!("no current or deleted mount matches {text:?}{hint}"),
+    )
 }
 
 /// The error for a namespace that never existed.

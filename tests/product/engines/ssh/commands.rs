@@ -344,7 +344,7 @@ async fn imported_cas_keep_their_revocations_and_their_own_serial_numbers() {
         .map(|pair| pair["public_key"].as_str().expect("a key"));
     let is_incomplete = async || read(&root, "revocation-status").await["may_be_missing"] == true;
     station.write("ca", pairs[0]["private_key"].as_str().expect("a key"));
-    station.fail("issuer import a ca", 2, "--krl");
+    station.fail("issuer import a ca", 2, "--nothing-revoked");
     station.fail("issuer import a ca --nothing-revoked", 5, "ca.pub");
     station.write("ca.pub", keys[1]);
     station.fail("issuer import a ca --nothing-revoked", 5, "not the public key");

@@ -15,7 +15,8 @@ use crate::{
 use conclave_api::AppState;
 use conclave_certificates::ListSpec;
 use conclave_cluster::apply::CLUSTER_SETTINGS;
-use conclave_types::calendar;
+use conclave_proto::certificates::mount_command;
+use conclave_types::{calendar, shell::shell_word};
 use conclave_vault::errors::{VaultError, invalid};
 use conclave_x509::Crl;
 use serde::{Deserialize, Serialize};
@@ -166,13 +167,16 @@ pub(super) async fn record(
 /// What the response to an import says about the issuers whose earlier revocations are unknown.
 pub(crate) async fn import_warnings(scope: Scope<'_>, issuers: &[Issuer]) -> Result<Vec<String>, VaultError> {
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
+    let mount = format!("{}/{}", scope.mount.namespace.path.as_str(), scope.mount.path);
+    let command = |arguments: &str| mount_command("pki", arguments, mount.trim_start_matches('/'));
     let warnings = issuers.iter().filter_map(|issuer| {
         unconfirmed_import_ms(issuer, &config).filter(|_| is_recorded(scope.app))?;
         Some(format!(
-            "The CRL of issuer {} lacks what the CA revoked before its import. Import its last CRL with `conclave pki \
-             revocation import` (crl/import), or confirm that it revoked nothing with `conclave pki revocation confirm` \
-             (crl/confirm with only=import).",
-            issuer.label()
+            "The CRL of issuer {} lacks what the CA revoked before its import. Import its last CRL with {} \
+             (crl/import), or confirm that it revoked nothing with {} (crl/confirm with issuer_ref and only=import).",
+            issuer.label(),
+            command("revocation import FILE"),
+            command(&format!("revocation confirm --issuer {}", shell_word(issuer.label())))
         ))
     });
     Ok(warnings.collect())

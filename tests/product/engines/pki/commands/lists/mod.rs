@@ -185,7 +185,14 @@ async fn one_command_settles_every_issuer_of_every_mount() {
         .root
         .post("eu/pki/config/ca", json!({"pem_bundle": bundle}))
         .await;
-    assert_contains(&response.expect(200).text(), "lacks what the CA revoked");
+    let warnings = response.expect(200).text();
+    for text in [
+        "lacks what the CA revoked",
+        "confirm --issuer ",
+        "--mount eu/pki --namespace root",
+    ] {
+        assert_contains(&warnings, text);
+    }
     fixture.run("backup --output saved");
     fixture.run("pki revoke old.pem --mount pki --yes");
     fixture.run("pki crl --output all.crl");
