@@ -252,7 +252,7 @@ fn unconfirmed_import(engine: &str, mount: &str, list: &ListSpec) -> Certificate
         "" => ("a CA", "revocation confirm --issuer NAME".to_owned()),
         issuer => (
             issuer,
-            format!("revocation confirm --issuer {}", shell_word(issuer)),
+            format!("revocation confirm --issuer {} --only import", shell_word(issuer)),
         ),
     };
     let message = format!("Revocations may be missing: {ca} in {mount} was imported without its list");

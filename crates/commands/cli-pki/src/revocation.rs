@@ -84,11 +84,14 @@ enum SingleMountAction {
     },
     /// Confirm that no revocation from after the backup, or from before a CA's import, is missing
     ///
-    /// While a list is withheld, it confirms only the restore. A token needs `update` on crl/confirm, or on krl/confirm for SSH.
+    /// While a list is withheld, it confirms only the restore by default. A token needs `update` on crl/confirm, or on krl/confirm for SSH.
     Confirm {
         /// Only for the issuer with this name or ID. For SSH, that confirms only its import. Default: all
         #[arg(long, value_name = "ISSUER")]
         issuer: Option<String>,
+        /// Confirm only this cause. For an import, a token also needs `read` on revocation-status
+        #[arg(long, value_name = "CAUSE", value_parser = ["restore", "import"])]
+        only: Option<String>,
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
@@ -140,7 +143,9 @@ impl SingleMountAction {
         let work = async |mount: &Mount<'_>, issuer: Option<&str>| match self {
             Self::Status { .. } => show_status(mount, format).await,
             Self::Import { file, .. } => import(mount, engine, file, format).await,
-            Self::Confirm { confirmation, .. } => confirm(mount, engine, issuer, confirmation, format).await,
+            Self::Confirm {
+                only, confirmation, ..
+            } => confirm(mount, engine, issuer, only.as_deref(), confirmation, format).await,
         };
         mount
             .select(engine)
@@ -182,10 +187,10 @@ async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> 
     let status = read_status(mount).await?;
     let mut effects = Vec::new();
     // Each imported CA has its own earlier list.
-    let mut confirm_command = "revocation confirm --issuer NAME";
+    let mut confirm_command = "revocation confirm --issuer NAME --only import";
     if status.lists.iter().any(|list| list.restore_time.is_some()) {
         effects.push("Lists whose revocations may be missing are withheld");
-        confirm_command = "revocation confirm";
+        confirm_command = "revocation confirm --only restore";
     }
     if status.lists.iter().any(|list| list.import_time.is_some()) {
         effects.push("An imported CA's list lacks its earlier revocations");
@@ -204,7 +209,7 @@ async fn show_status(mount: &Mount<'_>, format: Format) -> Result<(), CliError> 
                 mount.command("revocation import FILE"),
                 mount.command(confirm_command),
                 if effects.len() > 1 {
-                    " Do that for the restore first, and then for the import."
+                    " That settles the restore. Then check this status again for the import."
                 } else {
                     ""
                 }
@@ -292,7 +297,12 @@ async fn send_any_list(
 
 async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) -> Result<(), CliError> {
     let (mut is_complete, mut withheld, mut rejection) = (true, Vec::new(), None);
-    let (mut settled_issuers, mut confirm_command) = (HashSet::new(), "revocation confirm".to_owned());
+    let mut settled_issuers = HashSet::new();
+    let mut next_command = match engine {
+        Engine::Ssh => "revocation confirm --only restore",
+        // Each issuer can lack revocations for either cause.
+        Engine::Pki => "revocation status",
+    };
     for list in read_lists(engine, path)? {
         let response = match send_any_list(mount, engine, &list, format).await {
             // The restore may have lost one of the file's issuers.
@@ -310,9 +320,7 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
         }
         withheld = response.withheld_issuers;
         if response.needs_confirmation {
-            "revocation confirm --issuer NAME".clone_into(&mut confirm_command);
-        } else if result.may_be_missing && !response.settled_restore && !response.issuer_id.is_empty() {
-            confirm_command = format!("revocation confirm --issuer {}", response.issuer_id);
+            next_command = "revocation confirm --issuer NAME";
         }
         let (mut json, mut state) = (json!(result), "");
         if response.settled_restore {
@@ -342,7 +350,7 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
         true => Ok(()),
         false => Err(CliError::Other(format!(
             "revocations may still be missing; import the list that has them, or run `{}`",
-            mount.command(&confirm_command)
+            mount.command(next_command)
         ))),
     }
 }
@@ -375,11 +383,12 @@ async fn confirm(
     mount: &Mount<'_>,
     engine: Engine,
     issuer: Option<&str>,
+    only: Option<&str>,
     confirmation: &Confirmation,
     format: Format,
 ) -> Result<(), CliError> {
     let is_for_ssh_import = engine == Engine::Ssh && issuer.is_some();
-    let fields = match issuer {
+    let mut fields = match issuer {
         None => json!({}),
         Some("") => return Err(CliError::Usage("--issuer is empty".to_owned())),
         Some(issuer) => json!({"issuer_ref": issuer}),
@@ -395,6 +404,21 @@ async fn confirm(
             "{mount} has no issuer, or its node is too old for --issuer"
         )));
     }
+    if let Some(cause) = only {
+        // Such a node also ignores this field, and reports no open import.
+        if cause == "import"
+            && read_status(mount)
+                .await?
+                .lists
+                .iter()
+                .all(|list| list.import_time.is_none())
+        {
+            return Err(CliError::Invalid(format!(
+                "no import in {mount} awaits a confirmation"
+            )));
+        }
+        fields["only"] = json!(cause);
+    }
     let subject = issuer.map_or_else(|| mount.to_string(), |issuer| format!("{issuer} in {mount}"));
     confirmation.require(&format!(
         "Confirm that no revocation of {subject} is missing? A certificate whose revocation was lost is then valid again."
@@ -406,27 +430,35 @@ async fn confirm(
     // An SSH mount has one list for all its issuers.
     if is_for_ssh_import {
         let result = json!({"confirmed": true, "may_be_missing": status.may_be_missing});
-        return format.print(&result, || match status.may_be_missing {
-            true => format!(
-                "Confirmed for {subject}. Other revocations may be missing; run `{}`.",
-                mount.command("revocation status")
-            ),
-            false => format!("The revocations of {subject} count as complete."),
+        return format.print(&result, || {
+            confirmation_text(mount, &subject, status.may_be_missing)
         });
     }
-    let may_be_missing = lists_of(&status, issuer)
+    let lists = lists_of(&status, issuer);
+    let may_be_missing = lists
         .iter()
-        .any(|list| list.import_time.is_some());
-    if may_be_missing {
+        .any(|list| list.import_time.is_some() || only == Some("import") && list.may_be_missing);
+    for list in lists.iter().filter(|list| list.import_time.is_some()) {
+        let ca = if list.issuer.is_empty() {
+            "an imported CA"
+        } else {
+            list.issuer.as_str()
+        };
         format.warn(&format!(
-            "what an imported CA of {mount} revoked before its import is still unknown; run `{}` with its last list from before \
-             then. If it revoked nothing, confirm again when no list is withheld",
-            mount.command("revocation import FILE")
+            "what {} in {mount} revoked before its import is still unknown",
+            one_line(ca)
         ));
     }
     let result = json!({"confirmed": true, "may_be_missing": may_be_missing});
-    format.print(&result, || match may_be_missing {
-        true => format!("Confirmed. No list of {subject} is withheld."),
+    format.print(&result, || confirmation_text(mount, &subject, may_be_missing))
+}
+
+fn confirmation_text(mount: &Mount<'_>, subject: &str, may_be_missing: bool) -> String {
+    match may_be_missing {
+        true => format!(
+            "Confirmed for {subject}. Other revocations may be missing; run `{}`.",
+            mount.command("revocation status")
+        ),
         false => format!("The revocations of {subject} count as complete."),
-    })
+    }
 }

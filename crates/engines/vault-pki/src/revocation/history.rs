@@ -176,7 +176,7 @@ pub(crate) async fn import_warnings(scope: Scope<'_>, issuers: &[Issuer]) -> Res
              (crl/import), or confirm that it revoked nothing with {} (crl/confirm with issuer_ref and only=import).",
             issuer.label(),
             command("revocation import FILE"),
-            command(&format!("revocation confirm --issuer {}", shell_word(issuer.label())))
+            command(&format!("revocation confirm --issuer {} --only import", shell_word(issuer.label())))
         ))
     });
     Ok(warnings.collect())

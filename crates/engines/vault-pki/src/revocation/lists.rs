@@ -93,8 +93,8 @@ pub(super) fn withholding_reason(
     Ok(is_withheld.then(|| {
         format!(
             "the CRL of issuer {} is withheld, because a restore, a recovery or a wrong time may have lost revocations; import \
-             the last published CRL with `conclave pki revocation import` (crl/import), or confirm that none is newer with \
-             `conclave pki revocation confirm` (crl/confirm with only=restore)",
+             the last published CRL with `conclave pki revocation import FILE --mount PATH` (crl/import), or confirm that none is \
+             newer with `conclave pki revocation confirm --only restore --mount PATH` (crl/confirm with only=restore)",
             spec.issuer
         )
     }))

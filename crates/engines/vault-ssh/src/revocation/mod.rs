@@ -31,8 +31,8 @@ use std::sync::Arc;
 pub(crate) const LIST_NAME: &str = "krl";
 
 const MAY_BE_MISSING: &str = "the KRL and the CA keys are not published, because the cluster was restored or recovered, or its time was wrong, and \
-     revocations may be missing; import a host's KRL with `conclave ssh revocation import FILE`, or confirm that none is newer \
-     with `conclave ssh revocation confirm`";
+     revocations may be missing; import a host's KRL with `conclave ssh revocation import FILE --mount PATH`, or confirm that \
+     none is newer with `conclave ssh revocation confirm --only restore --mount PATH`";
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = vec![

@@ -252,12 +252,14 @@ async fn one_command_settles_every_issuer_of_every_mount() {
         &fixture.run("pki revocation status --namespace eu"),
         "unknown before import",
     );
-    fixture.run("api write eu/pki/crl/confirm only=restore");
+    fixture.run("pki revocation confirm --only restore --namespace eu --yes");
     assert_eq!(
         fixture.json("pki revocation status --namespace eu")["may_be_missing"],
         true
     );
-    fixture.run("pki revocation confirm --namespace eu --yes");
+    let confirm_import = "pki revocation confirm --only import --namespace eu --yes";
+    fixture.run(confirm_import);
+    fixture.fail(confirm_import, 5, "no import");
     assert_eq!(
         fixture.json("pki revocation status --namespace eu")["may_be_missing"],
         false
