@@ -82,7 +82,9 @@ pub use requester::Requester;
 pub use restores::{ListSpec, SerialStatus};
 pub use revocation::{REVOCATIONS_MAX, Revocation, Revoked};
 pub use snapshot::Snapshot;
-pub use status::{CertificateEngine, MountDescription, certificate_status, register_engines, status_task};
+pub use status::{
+    CertificateEngine, MountDescription, certificate_status, command_for, register_engines, status_task,
+};
 pub use store::CertificateStore;
 
 use conclave_service::operations::OperationError;

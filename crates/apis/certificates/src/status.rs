@@ -246,10 +246,19 @@ async fn check_mount(
     Ok(())
 }
 
+/// A command of the CLI for this mount, in backticks. It names the namespace too, so it cannot act on another mount.
+pub fn command_for(mount: &LocatedMount, arguments: &str) -> String {
+    let path = format!("{}/{}", mount.namespace.path.as_str(), mount.path);
+    mount_command(mount.mount.engine.name(), arguments, path.trim_start_matches('/'))
+}
+
 fn unconfirmed_import(engine: &str, mount: &str, list: &ListSpec) -> CertificateProblem {
     // A KRL is for all issuers of its mount. Without `--issuer`, a confirmation would be too.
     let (ca, confirm) = match list.issuer.as_str() {
-        "" => ("a CA", "revocation confirm --issuer NAME".to_owned()),
+        "" => (
+            "a CA",
+            "revocation confirm --issuer NAME --only import".to_owned(),
+        ),
         issuer => (
             issuer,
             format!("revocation confirm --issuer {} --only import", shell_word(issuer)),

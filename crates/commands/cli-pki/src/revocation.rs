@@ -320,7 +320,7 @@ async fn import(mount: &Mount<'_>, engine: Engine, path: &Path, format: Format) 
         }
         withheld = response.withheld_issuers;
         if response.needs_confirmation {
-            next_command = "revocation confirm --issuer NAME";
+            next_command = "revocation confirm --issuer NAME --only import";
         }
         let (mut json, mut state) = (json!(result), "");
         if response.settled_restore {
@@ -388,6 +388,11 @@ async fn confirm(
     format: Format,
 ) -> Result<(), CliError> {
     let is_for_ssh_import = engine == Engine::Ssh && issuer.is_some();
+    if is_for_ssh_import && only == Some("restore") {
+        return Err(CliError::Usage(
+            "an SSH mount has one KRL, so confirm its restore without --issuer".to_owned(),
+        ));
+    }
     let mut fields = match issuer {
         None => json!({}),
         Some("") => return Err(CliError::Usage("--issuer is empty".to_owned())),
@@ -404,24 +409,27 @@ async fn confirm(
             "{mount} has no issuer, or its node is too old for --issuer"
         )));
     }
-    if let Some(cause) = only {
+    if only == Some("import") {
         // Such a node also ignores this field, and reports no open import.
-        if cause == "import"
-            && read_status(mount)
-                .await?
-                .lists
-                .iter()
-                .all(|list| list.import_time.is_none())
-        {
+        let request = VaultRequest::read(&mount.route("revocation-status"));
+        let status: RevocationStatus = mount.session.send_quietly(request).await?.data()?;
+        if status.lists.iter().all(|list| list.import_time.is_none()) {
             return Err(CliError::Invalid(format!(
                 "no import in {mount} awaits a confirmation"
             )));
         }
+    }
+    if let Some(cause) = only {
         fields["only"] = json!(cause);
     }
     let subject = issuer.map_or_else(|| mount.to_string(), |issuer| format!("{issuer} in {mount}"));
+    let period = match only {
+        Some("import") => " from before its import",
+        Some(_) => " from after the backup",
+        None => "",
+    };
     confirmation.require(&format!(
-        "Confirm that no revocation of {subject} is missing? A certificate whose revocation was lost is then valid again."
+        "Confirm that no revocation of {subject}{period} is missing? A certificate whose revocation was lost is then valid again."
     ))?;
     let path = mount.route(&format!("{}/confirm", engine.list()));
     // This is not idempotent: after it has settled a restore, a second attempt would confirm an import.

@@ -196,7 +196,7 @@ async fn import(
             "" => issuer.issuer_id.as_str(),
             name => name,
         };
-        let command = mount.command(&format!("revocation confirm --issuer {label}"));
+        let command = mount.command(&format!("revocation confirm --issuer {label} --only import"));
         session.warn(&format!("to confirm the import, run `{command}`"));
     } else if issuer.awaits_krl {
         let request = VaultRequest::write(

@@ -95,7 +95,7 @@ impl NamespaceCopy<'_> {
                 if self.finish_engine_object(Kind::CaKey, label, outcome) == Status::Created {
                     self.report.note(
                         "The source has no SSH revocations. For each SSH mount, add your hosts' KRL with `conclave ssh revocation \
-                         import FILE --mount PATH`, or run `conclave ssh revocation confirm --mount PATH` if they have none.",
+                         import FILE --mount PATH`, or confirm that they have none as `conclave status` advises.",
                     );
                 }
             }

@@ -115,7 +115,7 @@ async fn try_fetch(call: &PublicCall, encoding: Encoding, is_delta: bool) -> Res
     // `vault pki health-check` skips an issuer only after these words, and most mounts have a parent without a key.
     let plan = CrlPlan::new(&issuer, &config)
         .map_err(|error| invalid(format!("unable to find a CRL: {}", error.message())))?;
-    let reason = lists::withholding_reason(&scope.certificates().snapshot().await?, &issuer, &config)?;
+    let reason = lists::withholding_reason(scope, &scope.certificates().snapshot().await?, &issuer, &config)?;
     if let Some(reason) = reason {
         return Ok(error_response(StatusCode::SERVICE_UNAVAILABLE, &reason));
     }
@@ -161,7 +161,7 @@ async fn try_rotate(scope: Scope<'_>) -> Result<(), VaultError> {
     let snapshot = scope.certificates().snapshot().await?;
     // Cron jobs that were written for Vault call this route, so it must not override the withholding.
     for issuer in &issuers {
-        if let Some(reason) = lists::withholding_reason(&snapshot, issuer, &config)? {
+        if let Some(reason) = lists::withholding_reason(scope, &snapshot, issuer, &config)? {
             return Err(invalid(reason));
         }
     }

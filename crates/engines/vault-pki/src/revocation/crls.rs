@@ -258,7 +258,7 @@ async fn due_plans(
         let request = plan.request(Scope::of_job(run).app, false)?;
         let due_ms = snapshot.list_due_ms(&request.name, &request.settings)?;
         if due_ms.is_some_and(|due_ms| run.is_due(due_ms))
-            && lists::withholding_reason(&snapshot, issuer, config)?.is_none()
+            && lists::withholding_reason(Scope::of_job(run), &snapshot, issuer, config)?.is_none()
         {
             plans.push(plan);
         }

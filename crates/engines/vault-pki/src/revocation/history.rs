@@ -13,9 +13,8 @@ use crate::{
     signing::{ms_to_seconds, seconds_to_ms},
 };
 use conclave_api::AppState;
-use conclave_certificates::ListSpec;
+use conclave_certificates::{ListSpec, command_for};
 use conclave_cluster::apply::CLUSTER_SETTINGS;
-use conclave_proto::certificates::mount_command;
 use conclave_types::{calendar, shell::shell_word};
 use conclave_vault::errors::{VaultError, invalid};
 use conclave_x509::Crl;
@@ -167,8 +166,7 @@ pub(super) async fn record(
 /// What the response to an import says about the issuers whose earlier revocations are unknown.
 pub(crate) async fn import_warnings(scope: Scope<'_>, issuers: &[Issuer]) -> Result<Vec<String>, VaultError> {
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
-    let mount = format!("{}/{}", scope.mount.namespace.path.as_str(), scope.mount.path);
-    let command = |arguments: &str| mount_command("pki", arguments, mount.trim_start_matches('/'));
+    let command = |arguments: &str| command_for(scope.mount, arguments);
     let warnings = issuers.iter().filter_map(|issuer| {
         unconfirmed_import_ms(issuer, &config).filter(|_| is_recorded(scope.app))?;
         Some(format!(

@@ -12,8 +12,9 @@ use crate::{
     scope::Scope,
 };
 use conclave_api::AppState;
-use conclave_certificates::{ListSpec, MountDescription, Snapshot};
+use conclave_certificates::{ListSpec, MountDescription, Snapshot, command_for};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
+use conclave_types::shell::shell_word;
 use conclave_vault::errors::VaultError;
 use conclave_x509::Certificate;
 use futures::{FutureExt, future::BoxFuture};
@@ -84,6 +85,7 @@ pub(super) fn specs(app: &AppState, authority: &Authority, config: &CrlConfig) -
 /// After a restore, a new CRL would undo the lost revocations at every verifier, and mirrors would overwrite the only record of
 /// them. Without one, both keep the last CRL, which an operator can then import.
 pub(super) fn withholding_reason(
+    scope: Scope<'_>,
     snapshot: &Snapshot,
     issuer: &Issuer,
     config: &CrlConfig,
@@ -91,11 +93,14 @@ pub(super) fn withholding_reason(
     let spec = spec(issuer, config);
     let is_withheld = spec.renews && snapshot.is_withheld(&spec)?;
     Ok(is_withheld.then(|| {
+        let confirm = format!("revocation confirm --issuer {} --only restore", shell_word(&spec.issuer));
         format!(
             "the CRL of issuer {} is withheld, because a restore, a recovery or a wrong time may have lost revocations; import \
-             the last published CRL with `conclave pki revocation import FILE --mount PATH` (crl/import), or confirm that none is \
-             newer with `conclave pki revocation confirm --only restore --mount PATH` (crl/confirm with only=restore)",
-            spec.issuer
+             the last published CRL with {} (crl/import), or confirm that none is newer with {} (crl/confirm with issuer_ref \
+             and only=restore)",
+            spec.issuer,
+            command_for(scope.mount, "revocation import FILE"),
+            command_for(scope.mount, &confirm)
         )
     }))
 }
@@ -109,7 +114,7 @@ pub(crate) async fn withheld_issuer_ids(
     let snapshot = scope.certificates().snapshot().await?;
     let mut ids = HashSet::new();
     for issuer in authority.issuers() {
-        if withholding_reason(&snapshot, &issuer, &config)?.is_some() {
+        if withholding_reason(scope, &snapshot, &issuer, &config)?.is_some() {
             ids.insert(issuer.id.clone());
         }
     }

@@ -343,7 +343,7 @@ async fn publication_warning(
     let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
     let issuer = authority.issuers().find(|issuer| issuer.list_name() == list);
     match issuer.filter(|issuer| lists::signer(issuer, Usage::CrlSigning).is_ok()) {
-        Some(issuer) => lists::withholding_reason(snapshot, &issuer, &config),
+        Some(issuer) => lists::withholding_reason(scope, snapshot, &issuer, &config),
         None => Ok(Some(
             "no CRL shows this revocation until the mount has the certificate's issuer, with its key and the usage \
              crl-signing"

@@ -20,7 +20,7 @@ pub(crate) use entries::{is_key_id_revoked, is_key_revoked};
 
 use crate::{issuers::Issuers, roles};
 use conclave_api::AppState;
-use conclave_certificates::{CertificateProblem, CertificateStore, ListSpec, MountDescription};
+use conclave_certificates::{CertificateProblem, CertificateStore, ListSpec, MountDescription, command_for};
 use conclave_key_algorithms::HashAlgorithm;
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_vault::{call::Call, errors::VaultError, routes::RouteSpec};
@@ -30,9 +30,14 @@ use std::sync::Arc;
 /// The KRL's name in the store of certificates.
 pub(crate) const LIST_NAME: &str = "krl";
 
-const MAY_BE_MISSING: &str = "the KRL and the CA keys are not published, because the cluster was restored or recovered, or its time was wrong, and \
-     revocations may be missing; import a host's KRL with `conclave ssh revocation import FILE --mount PATH`, or confirm that \
-     none is newer with `conclave ssh revocation confirm --only restore --mount PATH`";
+fn withholding_reason(mount: &LocatedMount) -> String {
+    format!(
+        "the KRL and the CA keys are not published, because the cluster was restored or recovered, or its time was wrong, and \
+         revocations may be missing; import a host's KRL with {}, or confirm that none is newer with {}",
+        command_for(mount, "revocation import FILE"),
+        command_for(mount, "revocation confirm --only restore")
+    )
+}
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = vec![
@@ -101,7 +106,7 @@ pub(crate) async fn published_issuers(
     let snapshot = CertificateStore::new(app, mount).snapshot().await?;
     let (issuers, _) = Issuers::load(app, mount).await?;
     match snapshot.is_withheld(&list_spec(&issuers).ok_or(VaultError::Nothing)?)? {
-        true => Err(VaultError::Unfinished(MAY_BE_MISSING.to_owned())),
+        true => Err(VaultError::Unfinished(withholding_reason(mount))),
         false => Ok(issuers),
     }
 }

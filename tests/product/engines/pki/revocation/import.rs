@@ -48,7 +48,14 @@ async fn a_restore_withholds_crls_until_they_are_imported_or_confirmed() {
     let response = root
         .post("pki/revoke", json!({"serial_number": new_revoked.serial}))
         .await;
-    assert!(text(&response.expect(200).json()["warnings"][0]).contains("is withheld"));
+    let warning = response.expect(200).json()["warnings"][0].to_string();
+    for part in [
+        "is withheld",
+        "confirm --issuer ",
+        "--only restore --mount pki --namespace root",
+    ] {
+        assert!(warning.contains(part), "{warning}");
+    }
     let statuses = async || {
         let mut statuses = Vec::new();
         for leaf in [&early, &late, &lost, &valid, &new] {
