@@ -122,7 +122,11 @@ test("a team gets every kind of grant and member, and an edit keeps them", async
     await field(page, "Maximum age of groups").fill("1s");
     await confirmDialog(page, "Save");
     await visit(page, `/people/person?id=${entity_id}`);
-    await expect(item(page, "Teams and groups", "auth/staff/")).toContainText("Stale");
+    // The login can be less than a second old, and the page shows the state at its load.
+    await expect(async () => {
+      await page.reload();
+      await expect(item(page, "Teams and groups", "auth/staff/")).toContainText("Stale", { timeout: 2_000 });
+    }).toPass({ timeout: 15_000 });
     await expect(item(page, "Effective access", /^web\/prod\/read/)).toHaveCount(0);
   });
 });
