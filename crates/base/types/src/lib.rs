@@ -14,6 +14,7 @@ pub mod grants;
 pub mod limiter_map;
 pub mod name;
 pub mod object;
+pub mod path_map;
 pub mod plaintext;
 pub mod plural;
 pub mod random;

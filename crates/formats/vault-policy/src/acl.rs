@@ -7,6 +7,7 @@ use super::{
     Policy, case_folding,
     identity::{Identity, TemplateOptions},
     keys_filter::KeysFilter,
+    name_ranges::NamePattern,
     parameters::Parameters,
     pattern::{Pattern, Priority, Wildcards, unescape},
     permissions::Rule,
@@ -301,11 +302,7 @@ impl Acl {
         let (rules, mount) = rules.for_path(namespace, mount);
         let mount: &str = &mount;
         let allows = |rule: &Rule| !rule.capabilities().is_empty();
-        let allow_below = |rules: &RulesByPath| {
-            let from = rules.range::<str, _>((Included(mount), Unbounded));
-            let mut rules_below = from.take_while(|(path, _)| path.starts_with(mount));
-            rules_below.any(|(_, rule)| allows(rule))
-        };
+        let allow_below = |rules: &RulesByPath| rules_below(rules, mount).any(|(_, rule)| allows(rule));
         let wildcards = &rules.wildcards;
         rules.deciding_rule(mount, true).is_some_and(allows)
             || allow_below(&rules.exact)
@@ -459,6 +456,12 @@ fn full_path<'p>(namespace: &NamespacePath, path: &'p str) -> Cow<'p, str> {
     }
 }
 
+fn rules_below<'r>(rules: &'r RulesByPath, directory: &str) -> impl Iterator<Item = (&'r str, &'r Rule)> {
+    let from = rules.range::<str, _>((Included(directory), Unbounded));
+    from.map(|(path, rule)| (path.as_str(), rule))
+        .take_while(move |(path, _)| path.starts_with(directory))
+}
+
 fn is_within(root: &NamespacePath, namespace: &NamespacePath) -> bool {
     let suffix = namespace.as_str().strip_prefix(root.as_str());
     suffix.is_some_and(|suffix| root.as_str().is_empty() || suffix.is_empty() || suffix.starts_with('/'))
@@ -574,9 +577,7 @@ impl RuleIndex {
     fn rules_for_directory(&self, directory: &str) -> Vec<(&str, &Rule)> {
         let mut rules = Vec::from_iter(self.longest_prefix(directory));
         for by_path in [&self.exact, &self.prefixes] {
-            let from = by_path.range::<str, _>((Included(directory), Unbounded));
-            let below = from.take_while(|(path, _)| path.starts_with(directory));
-            rules.extend(below.map(|(path, rule)| (path.as_str(), rule)));
+            rules.extend(rules_below(by_path, directory));
         }
         for (pattern, rule) in &self.wildcards {
             let literal = pattern.literal();
@@ -585,6 +586,16 @@ impl RuleIndex {
             }
         }
         rules
+    }
+
+    /// What the rules that may treat the names in a directory differently require of a name.
+    pub(super) fn name_patterns<'r>(&'r self, directory: &'r str) -> impl Iterator<Item = NamePattern<'r>> {
+        let names =
+            move |by_path| rules_below(by_path, directory).map(move |(path, _)| &path[directory.len()..]);
+        let wildcards = self.wildcards.iter();
+        (names(&self.exact).map(NamePattern::Exact))
+            .chain(names(&self.prefixes).map(NamePattern::Prefix))
+            .chain(wildcards.filter_map(move |(pattern, _)| pattern.name_pattern(directory)))
     }
 
     fn best_pattern_match(&self, path: &str) -> Option<(Priority, &Rule)> {

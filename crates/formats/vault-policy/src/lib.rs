@@ -15,6 +15,7 @@
 //! | `case_folding` | case-insensitive names in paths |
 //! | `pattern` | path patterns and their priority |
 //! | `acl` | merges a token's policies and evaluates requests |
+//! | `name_ranges` | the names in a directory that the same rules decide |
 //! | `kv_warnings` | the rules that have no effect on a KV v2 mount |
 //! | `outline` | a summary of a policy's rules, for imports |
 //! | `difference` | the paths on which two ACLs decide differently, for imports |
@@ -41,6 +42,7 @@ mod identity;
 mod keys_filter;
 mod kv_warnings;
 mod lexer;
+mod name_ranges;
 mod named_directories;
 mod outline;
 mod parameters;
@@ -61,6 +63,7 @@ pub use error::{PolicyError, SyntaxError};
 pub use identity::{Alias, Entity, Group, Identity, TemplateOptions, is_template};
 pub use keys_filter::KeysFilter;
 pub use kv_warnings::{PolicyWarning, kv_warnings, rules_outside};
+pub use name_ranges::NameRanges;
 pub use named_directories::NamedDirectories;
 pub use outline::RuleOutline;
 pub use parameters::{Parameters, TypedBody};

@@ -1,5 +1,6 @@
 //! The path patterns of rules, and their priority when several match.
 
+use super::name_ranges::NamePattern;
 use std::{borrow::Cow, cmp::Reverse};
 
 /// In a pattern, these stand for a `*` and a `+` that match only themselves. Each has the length of its character.
@@ -127,6 +128,25 @@ impl Wildcards {
             }
         }
         !self.weight.is_whole || parts.next().is_none()
+    }
+
+    /// What the pattern requires of a name in a directory, which ends in a slash. `None` if it treats all names alike.
+    pub(super) fn name_pattern(&self, directory: &str) -> Option<NamePattern<'_>> {
+        let (mut path, mut text) = (self.path.as_str(), self.text.as_str());
+        for part in directory.split_terminator('/') {
+            let slash = path.find('/')?;
+            if &path[..slash] != "+" && &text[..slash] != part {
+                return None;
+            }
+            (path, text) = (&path[slash + 1..], &text[slash + 1..]);
+        }
+        Some(if path.split('/').any(|part| part == "+") {
+            NamePattern::Segments
+        } else if self.weight.is_whole {
+            NamePattern::Exact(text)
+        } else {
+            NamePattern::Prefix(text)
+        })
     }
 
     /// Whether the pattern may match something in a directory, which ends in a slash.
