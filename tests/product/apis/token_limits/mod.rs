@@ -2,6 +2,7 @@
 
 mod batch;
 mod mounts;
+mod partial_access;
 mod prefixes;
 mod roles;
 mod rows_read;

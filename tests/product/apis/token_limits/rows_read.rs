@@ -15,12 +15,8 @@ const SLACK_ROWS: u64 = 100;
 const ROWS_PER_ITEM: u64 = 12;
 const ATTEMPTS: usize = 3;
 
-const NOT_MEASURED: [&str; 2] = [
-    // A snapshot is a copy of all rows.
-    "sys/storage/raft/snapshot",
-    // Aliases are stored inside their entities, so this list also reads the entities that have none.
-    "identity/entity-alias/id",
-];
+/// A snapshot is a copy of all rows.
+const NOT_MEASURED: &str = "sys/storage/raft/snapshot";
 
 #[derive(Clone, Copy, Debug)]
 struct Cost {
@@ -129,7 +125,7 @@ async fn probes(root: &Vault) -> Vec<Probe> {
     let mut paths: Vec<String> = paths
         .filter(|(path, operations)| operations["get"].is_object() && !path.starts_with("/auth/probe/"))
         .map(|(path, _)| path.split('/').skip(1).map(segment).collect::<Vec<_>>().join("/"))
-        .filter(|path| !NOT_MEASURED.contains(&path.as_str()))
+        .filter(|path| path != NOT_MEASURED)
         .collect();
     assert!(paths.len() > 80, "{paths:?}");
     let directories = [

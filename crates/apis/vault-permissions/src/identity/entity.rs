@@ -23,6 +23,8 @@ use zeroize::Zeroizing;
 
 /// The registry directory of entities and their index records.
 pub(super) const DIRECTORY: &str = "identity";
+/// Within that, the index records of the entities' names.
+pub(super) const NAME_DIRECTORY: &str = "name/";
 /// How many people with one name a search of the audit log follows.
 const NAMESAKES_MAX: usize = 100;
 
@@ -249,7 +251,7 @@ impl EntityKey<'_> {
         match self {
             Self::Id(id) => format!("{DIRECTORY}/{id}"),
             Self::FormerId(id) => format!("{DIRECTORY}/former/{id}"),
-            Self::Name(name) => format!("{DIRECTORY}/name/{}", fold_case(name)),
+            Self::Name(name) => format!("{DIRECTORY}/{NAME_DIRECTORY}{}", fold_case(name)),
             Self::Certificate(principal) => format!("{DIRECTORY}/certificate/{principal}"),
             Self::ProviderId { mount_accessor, id } => {
                 format!("{DIRECTORY}/provider-id/{mount_accessor}/{id}")
@@ -292,7 +294,7 @@ pub(super) fn fold_case(name: &str) -> String {
 
 /// An index record that points to an entity's ID.
 #[derive(PartialEq, Serialize, Deserialize)]
-struct EntityIndex {
+pub(super) struct EntityIndex {
     entity: String,
 }
 

@@ -10,7 +10,7 @@ use conclave_service::{
     mounts::{LocatedMount, Mount, random_uuid},
     operations::OperationError,
 };
-use conclave_types::{audit_details, calendar, name::NamespacePath, plaintext};
+use conclave_types::{audit_details, calendar, name::NamespacePath, path_map::PathMap, plaintext};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{
@@ -190,8 +190,8 @@ pub struct Groups {
     pub(crate) generation: u64,
     /// The enabled auth mounts, by accessor.
     pub(crate) auth_mounts: HashMap<String, AuthMount>,
-    by_id: BTreeMap<String, Arc<Group>>,
-    by_name: HashMap<String, Arc<Group>>,
+    by_id: PathMap<Arc<Group>>,
+    by_name: PathMap<Arc<Group>>,
     by_alias: HashMap<(String, String), Arc<Group>>,
     by_alias_id: HashMap<String, Arc<Group>>,
     /// Maps the ID of an entity or group to the groups that list it as a member.
@@ -251,14 +251,17 @@ impl Groups {
 
     /// An index of other groups, with the same auth mounts.
     pub fn with_groups(&self, groups: impl IntoIterator<Item = Arc<Group>>) -> Self {
-        let by_id: BTreeMap<_, _> = groups
+        let by_id: PathMap<_> = groups
             .into_iter()
             .map(|group| (group.id.clone(), group))
             .collect();
         let mut index = Self {
             generation: self.generation,
             auth_mounts: self.auth_mounts.clone(),
-            by_name: HashMap::with_capacity(by_id.len()),
+            by_name: by_id
+                .values()
+                .map(|group| (fold_case(&group.name), group.clone()))
+                .collect(),
             by_alias: HashMap::with_capacity(by_id.len()),
             by_alias_id: HashMap::with_capacity(by_id.len()),
             parents: HashMap::with_capacity(by_id.len()),
@@ -266,7 +269,6 @@ impl Groups {
             by_id,
         };
         for group in index.by_id.values() {
-            index.by_name.insert(fold_case(&group.name), group.clone());
             if let Some(alias) = &group.alias {
                 let name = (alias.mount_accessor.clone(), fold_case(&alias.name));
                 index.by_alias.insert(name, group.clone());
@@ -285,6 +287,11 @@ impl Groups {
 
     pub fn all(&self) -> impl Iterator<Item = &Arc<Group>> {
         self.by_id.values()
+    }
+
+    /// All groups by ID, and by lowercase name.
+    pub fn indexes(&self) -> [&PathMap<Arc<Group>>; 2] {
+        [&self.by_id, &self.by_name]
     }
 
     pub fn by_id(&self, id: &str) -> Option<&Arc<Group>> {

@@ -1,21 +1,24 @@
-//! Narrows a search for entities by names, email addresses or parts of them to a few candidates, and finds the disabled entities,
-//! with the in-memory index.
+//! Narrows a search for entities to a few candidates with the in-memory indexes: by names, email addresses or parts of them,
+//! and to those that are disabled, have an alias, or that a caller may not read.
 
-use super::entity::{self, DIRECTORY, Entity, EntityKey, audit_alias, fold_case};
+use super::entity::{self, DIRECTORY, Entity, EntityIndex, EntityKey, audit_alias, fold_case};
 use conclave_api::AppState;
-use conclave_catalog::registry::Registry;
+use conclave_catalog::registry::{Page, Registry, RegistryError};
 use conclave_proto::{
     kinds::AuthKind,
     tasks::people::{LoginMetadata, Person, PersonLogin, fold_for_search},
 };
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
+use conclave_vault_policy::NameRanges;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+use tokio::time::Instant;
 
 const DISABLED_KEY: &str = "disabled";
+const ENTITIES_PER_READ: usize = 256;
 
 impl Entity {
     /// Its merged IDs, certificates' principals and former names, and each account as `ACCESSOR/PROVIDER_ID`.
@@ -30,7 +33,8 @@ impl Entity {
     }
 
     /// The keys of all its names and identifiers. To save memory, it omits a lowercase ID and a generated name, which
-    /// [`candidates`] looks up directly. A disabled entity has one more key. The text for [`partial_candidates`] omits nothing.
+    /// [`candidates`] looks up directly. A disabled entity and one with an alias each have one more key. The text for
+    /// [`partial_candidates`] omits nothing.
     pub(super) fn search_keys(&self) -> BTreeSet<String> {
         let mut person = Person::of_entity(&self.id, &self.name, &self.metadata, false);
         for alias in &self.aliases {
@@ -56,6 +60,7 @@ impl Entity {
             .map(|name| search_key(&fold_for_search(name)))
             .chain([text_key]);
         keys.chain(self.is_disabled.then(|| DISABLED_KEY.to_owned()))
+            .chain((!self.aliases.is_empty()).then(|| Registry::MARK_KEY.to_owned()))
             .collect()
     }
 }
@@ -101,26 +106,70 @@ pub async fn candidates(
     Ok((entities.len() < limit).then(|| entities.into_values().collect()))
 }
 
-/// The IDs of a superset of the entities with one of the folded `texts` anywhere in a name, ID or identifier, each with
-/// `true`. With `includes_others`, also all other IDs, each with `false`. The order and `after` are those of [`entity::page`].
+/// The IDs of a superset of the entities with one of the folded `texts` anywhere in a name, ID or identifier. The order and
+/// `after` are those of [`entity::page`].
 pub async fn partial_candidates(
     app: &AppState,
     home: &NamespacePath,
     texts: &[String],
-    includes_others: bool,
     after: Option<&str>,
-) -> Result<Vec<(String, bool)>, OperationError> {
+) -> Result<Vec<String>, OperationError> {
     let (registry, after) = (
         app.operations.registry(),
         after.map(|id| EntityKey::Id(id).path()),
     );
-    let mut entries = registry
-        .search_texts::<Entity>(home, texts, includes_others, after.as_deref(), app.deadline())
+    let mut ids = registry
+        .search_texts::<Entity>(home, texts, after.as_deref(), app.deadline())
         .await?;
-    for (path, _) in &mut entries {
+    for path in &mut ids {
         path.replace_range(..=DIRECTORY.len(), "");
     }
-    Ok(entries)
+    Ok(ids)
+}
+
+/// Like [`entity::page`], but reads only the entities that have an alias.
+pub async fn page_with_aliases<T>(
+    app: &AppState,
+    home: &NamespacePath,
+    after: Option<&str>,
+    limit: usize,
+    pick: impl Fn(Arc<Entity>) -> Option<T>,
+    deadline: Instant,
+) -> Result<Page<T>, OperationError> {
+    let registry = app.operations.registry();
+    let (mut picked, mut after) = (Vec::new(), after.map(|id| EntityKey::Id(id).path()));
+    loop {
+        let mut paths = registry
+            .marked_names::<Entity>(home, after.as_deref(), ENTITIES_PER_READ, deadline)
+            .await?;
+        for path in &paths {
+            let entity = match registry.lookup::<Entity>(home, path, deadline).await {
+                Err(RegistryError::Damaged(_)) => None,
+                lookup => lookup?.record,
+            };
+            let Some(value) = entity.and_then(&pick) else {
+                continue;
+            };
+            if picked.len() == limit {
+                return Ok(Page {
+                    picked,
+                    has_more: true,
+                });
+            }
+            picked.push(value);
+        }
+        if paths.len() < ENTITIES_PER_READ {
+            return Ok(Page {
+                picked,
+                has_more: false,
+            });
+        }
+        if Instant::now() >= deadline {
+            return Err(RegistryError::Late.into());
+        }
+        after = paths.pop();
+        tokio::task::yield_now().await;
+    }
 }
 
 /// The IDs of a namespace's disabled entities, in byte order.
@@ -139,11 +188,50 @@ pub async fn disabled_ids(app: &AppState, home: &NamespacePath) -> Result<Vec<St
     Ok(ids)
 }
 
-/// The IDs of all entities of a namespace, from an index.
-pub async fn all_ids(app: &AppState, home: &NamespacePath) -> Result<Vec<String>, OperationError> {
-    let registry = app.operations.registry();
-    let ids = registry.names_after::<Entity>(home, DIRECTORY, "", usize::MAX, app.deadline());
-    Ok(ids.await?)
+/// Counts the entities whose IDs `may_read` denies, among those after the ID `after` and up to `last` in the order of
+/// [`entity::page`].
+pub async fn count_denied(
+    app: &AppState,
+    home: &NamespacePath,
+    ranges: &NameRanges,
+    may_read: impl Fn(&str) -> bool + Copy,
+    (after, last): (Option<&str>, Option<&str>),
+) -> Result<usize, OperationError> {
+    let (registry, deadline) = (app.operations.registry(), app.deadline());
+    let mut positions = [None, None];
+    for (position, id) in positions.iter_mut().zip([after, last]) {
+        if let Some(path) = id.map(|id| EntityKey::Id(id).path()) {
+            *position = Some(registry.page_position::<Entity>(home, &path, deadline).await?);
+        }
+    }
+    let [after, last] = positions;
+    let ids = registry.sorted_names::<Entity>(home, DIRECTORY, deadline).await?;
+    let denied = ranges.denied(ids.entries(), "", may_read);
+    let positions = denied.map(|(_, entry)| Some(entry.position));
+    Ok(positions
+        .filter(|position| *position > after && (last.is_none() || *position <= last))
+        .count())
+}
+
+/// Up to `limit` IDs of entities that `may_read` denies, or with `is_by_name` their lowercase names.
+pub async fn denied_keys(
+    app: &AppState,
+    home: &NamespacePath,
+    is_by_name: bool,
+    ranges: &NameRanges,
+    may_read: impl Fn(&str) -> bool + Copy,
+    limit: usize,
+) -> Result<Vec<String>, OperationError> {
+    let (registry, deadline) = (app.operations.registry(), app.deadline());
+    let (keys, directory) = if is_by_name {
+        let names = registry.sorted_names::<EntityIndex>(home, DIRECTORY, deadline);
+        (names.await?, entity::NAME_DIRECTORY)
+    } else {
+        let ids = registry.sorted_names::<Entity>(home, DIRECTORY, deadline);
+        (ids.await?, "")
+    };
+    let denied = ranges.denied(keys.entries(), directory, may_read).take(limit);
+    Ok(denied.map(|(key, _)| key.to_owned()).collect())
 }
 
 #[cfg(test)]

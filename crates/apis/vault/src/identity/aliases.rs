@@ -14,7 +14,7 @@ use super::{
         policies::expiry_clock_ms,
         routes::{Field, Kind, RouteSpec, field},
     },
-    common::ListItem,
+    common::{EntityScope, ListItem},
     entity::{Alias, Entity, EntityKey, audit_absent, find_in_draft, replace},
     validation,
     views::MountPaths,
@@ -103,8 +103,13 @@ async fn list(call: Call) -> Result<ApiResponse, VaultError> {
         (!items.is_empty()).then_some(items)
     };
     let after = async |id: String| call.entity(EntityKey::AliasId(&id)).await;
-    call.list_entities("all aliases of vault entities", after, pick)
-        .await
+    call.list_entities(
+        "all aliases of vault entities",
+        EntityScope::WithAlias,
+        after,
+        pick,
+    )
+    .await
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {

@@ -7,11 +7,19 @@ use super::{
 };
 use conclave_api::ApiResponse;
 use conclave_service::operations::OperationError;
+use conclave_vault_permissions::identity::search_keys::page_with_aliases;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
 /// An item of a list: its key, its ID in `key_info`, and its value there.
 pub(super) type ListItem = (String, String, Value);
+
+/// The entities that a list reads.
+#[derive(Clone, Copy)]
+pub(super) enum EntityScope {
+    All,
+    WithAlias,
+}
 
 /// The maximum number of items in one list response.
 const LISTED_MAX: usize = 100_000;
@@ -48,6 +56,7 @@ impl Call {
     pub(super) async fn list_entities(
         &self,
         description: &str,
+        scope: EntityScope,
         after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
         pick: impl Fn(Arc<Entity>) -> Option<Vec<ListItem>> + Send + Sync + 'static,
     ) -> Result<ApiResponse, VaultError> {
@@ -66,15 +75,11 @@ impl Call {
             }
         };
         let after = after.as_ref().map(|entity| entity.id.as_str());
-        let page = page(
-            &self.app,
-            self.namespace_path(),
-            after,
-            limit,
-            pick,
-            self.deadline(),
-        )
-        .await?;
+        let (app, home, deadline) = (&self.app, self.namespace_path(), self.deadline());
+        let page = match scope {
+            EntityScope::All => page(app, home, after, limit, pick, deadline).await?,
+            EntityScope::WithAlias => page_with_aliases(app, home, after, limit, pick, deadline).await?,
+        };
         if page.has_more && requested_limit.is_none() {
             let reason =
                 format!("the list has more than {LISTED_MAX} items: paginate with `limit` and `after`");

@@ -16,6 +16,7 @@ use super::{
         policies::expiry_clock_ms,
         routes::{Field, Kind, RouteSpec, field},
     },
+    common::EntityScope,
     entity::{self, Entity, EntityKey, find_in_draft},
     group::{self, Groups},
     validation,
@@ -175,7 +176,8 @@ async fn list(
         }
         Some(vec![(key(&entity), entity.id.clone(), key_info)])
     };
-    call.list_entities("all vault entities", after, pick).await
+    call.list_entities("all vault entities", EntityScope::All, after, pick)
+        .await
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {

@@ -20,7 +20,7 @@ use conclave_service::{
     operations::OperationError,
 };
 use conclave_vault_permissions::{identity::search_keys, past::PastPermissions};
-use conclave_vault_policy::Operation;
+use conclave_vault_policy::{NameRanges, Operation};
 use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -240,39 +240,33 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
     }
     // A search that matches most entities needs little more than its limit.
     let mut read_size = bounds.limit.min(ENTITIES_PER_READ);
-    // The first page of a search by index counts for all pages.
-    if (is_disabled_only || candidates.is_some()) && after.is_none() && acl.is_some() {
-        let ids = search_keys::all_ids(&call.app, home).await?;
-        unreadable = ids.iter().filter(|id| !may_read(id)).count();
-    }
-    // IDs from an index, each with whether it can match. Only those are decrypted.
+    // The IDs that can match, from an index. Only those are decrypted.
     let indexed_ids = if is_disabled_only {
         let mut ids = search_keys::disabled_ids(&call.app, home).await?;
-        ids.retain(|id| Some(id) > after.as_ref() && may_read(id));
-        Some(Vec::from_iter(ids.into_iter().map(|id| (id, true))))
+        ids.retain(|id| Some(id) > after.as_ref());
+        Some(ids)
     } else if !is_exact && prefixes.is_empty() && !texts.iter().any(String::is_empty) {
-        // The pages and counts are those of the scan.
-        Some(search_keys::partial_candidates(&call.app, home, &texts, acl.is_some(), after.as_deref()).await?)
+        Some(search_keys::partial_candidates(&call.app, home, &texts, after.as_deref()).await?)
     } else {
         None
     };
+    let is_indexed = candidates.is_some() || indexed_ids.is_some();
     let next = if let Some(entities) = candidates {
         let readable_entities = entities.iter().filter(|entity| may_read(&entity.id));
         key_info.extend(readable_entities.filter_map(|entity| select(entity)));
         None
-    } else if let Some(entries) = indexed_ids {
+    } else if let Some(ids) = indexed_ids {
         let mut last_id = None;
-        for (id, is_candidate) in entries {
+        for id in ids {
             if !may_read(&id) {
-                unreadable += 1;
-            } else if is_candidate {
-                match people.entity(EntityKey::Id(&id)).await {
-                    Ok(Some(entity)) if entity.is_disabled || !is_disabled_only => {
-                        key_info.extend(select(&entity))
-                    }
-                    Ok(_) | Err(OperationError::Damaged(_)) => {}
-                    Err(error) => return Err(error.into()),
+                continue;
+            }
+            match people.entity(EntityKey::Id(&id)).await {
+                Ok(Some(entity)) if entity.is_disabled || !is_disabled_only => {
+                    key_info.extend(select(&entity))
                 }
+                Ok(_) | Err(OperationError::Damaged(_)) => {}
+                Err(error) => return Err(error.into()),
             }
             if bounds.is_reached(key_info.len()) {
                 last_id = Some(id);
@@ -308,6 +302,15 @@ pub(super) async fn search(call: &Call, texts: &[String]) -> Result<ApiResponse,
             after = page.picked.last().map(|entity| entity.id.clone());
         }
     };
+    // The disabled entities are not in the scan's order, so their first page counts for all pages.
+    if let Some(acl) = acl
+        .as_ref()
+        .filter(|_| is_indexed && (!is_disabled_only || after.is_none()))
+    {
+        let ranges = NameRanges::new(acl, &call.address.namespace.path, "identity/entity/id/");
+        let page_bounds = (after.as_deref(), next.as_deref().filter(|_| !is_disabled_only));
+        unreadable = search_keys::count_denied(&call.app, home, &ranges, may_read, page_bounds).await?;
+    }
     let keys: Vec<&String> = key_info.keys().collect();
     let result = json!({ "keys": keys, "key_info": key_info, "next": next, "unreadable": unreadable });
     Ok(envelope::ok(&call.caller, &result))

@@ -1,6 +1,7 @@
 //! Lists the users or roles of an auth mount with their policies and limits, for the `access` report.
 
 use super::{TokenParameters, issue::policies};
+use crate::policies::unreadable::RoleVisibility;
 use conclave_api::AppState;
 use conclave_catalog::registry::{Page, Record, RegistryError};
 use conclave_service::operations::OperationError;
@@ -10,8 +11,7 @@ use ipnet::IpNet;
 use std::{collections::BTreeSet, sync::Arc};
 
 const PAGE_SIZE: usize = 256;
-/// The index keys of every role, and of those whose requests can choose their policies.
-const ANY_ROLE_KEY: &str = "role";
+/// The index key of the roles whose requests can choose their policies.
 const SELECTOR_KEY: &str = "selector";
 
 /// A request for one page of a mount's users or roles.
@@ -25,19 +25,15 @@ pub struct RoleListing<'a> {
     pub(crate) after: Option<&'a str>,
     /// The stored name of the only user or role to list. A method with mappings ignores it.
     pub(crate) only: Option<&'a str>,
-    /// A method with mappings ignores it.
     pub(crate) holders: Option<HolderFilter<'a>>,
 }
 
-/// Selects the users or roles that may give a policy, from an index. If the caller may not read them all, the first page also
+/// Selects the users, roles or mappings that may give a policy, from an index. If the caller may not read them all, the first page also
 /// has one that they may not read, so what they learn does not depend on who has the policy.
 #[derive(Clone, Copy)]
 pub(crate) struct HolderFilter<'a> {
     pub(crate) policy: &'a str,
-    /// Whether `may_read` is certain to accept every name, so that none needs a check.
-    pub(crate) may_read_all: bool,
-    /// Takes the name of a user or role.
-    pub(crate) may_read: &'a (dyn Fn(&str) -> bool + Sync),
+    pub(crate) visibility: RoleVisibility<'a>,
 }
 
 /// A user or role, and the tokens that it issues.
@@ -126,7 +122,6 @@ impl RolePolicies {
 
     fn index_keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self.policies.iter().map(|policy| policy_key(policy)).collect();
-        keys.push(ANY_ROLE_KEY.to_owned());
         keys.extend(self.can_select.is_some().then(|| SELECTOR_KEY.to_owned()));
         keys
     }
@@ -219,6 +214,11 @@ impl<'a> RoleListing<'a> {
         (directory, mapped): MappingKind<R>,
         parameters: &TokenParameters,
     ) -> Result<Vec<RolePolicies>, OperationError> {
+        // If the mount's configuration gives the policy, every mapping does.
+        let common_policies = RolePolicies::of_login(parameters, &[]).policies;
+        let filter = self
+            .holders
+            .filter(|filter| !common_policies.iter().any(|policy| policy == filter.policy));
         let parameters = parameters.clone();
         let pick = move |name: &str, record: Arc<R>| {
             let (_, name) = name.split_once('/')?;
@@ -229,6 +229,19 @@ impl<'a> RoleListing<'a> {
                 &parameters,
             ))
         };
+        if let Some(filter) = filter {
+            // The index outlives the configuration, so its keys must not depend on it.
+            let describe: Describe<R> = Arc::new(move |record| {
+                RolePolicies::mapped(
+                    (kind, ""),
+                    String::new(),
+                    &mapped(&record),
+                    &TokenParameters::default(),
+                )
+            });
+            let names = self.holder_names(filter, Some(directory), &describe).await?;
+            return Ok(self.read_page(names, usize::MAX, pick).await?.picked);
+        }
         let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
         let page = registry.page::<R, _>(self.home, self.accessor, None, usize::MAX, pick, deadline);
         Ok(page.await?.picked)
@@ -250,23 +263,11 @@ impl<'a> RoleListing<'a> {
             let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
             let selected_names = match (self.only, self.holders) {
                 (Some(name), _) => Some(vec![format!("{}/{name}", self.accessor)]),
-                (None, Some(filter)) => Some(self.holder_names(filter, &describe).await?),
+                (None, Some(filter)) => Some(self.holder_names(filter, None, &describe).await?),
                 (None, None) => None,
             };
             if let Some(names) = selected_names {
-                let (mut names, mut picked) = (names.into_iter(), Vec::new());
-                while picked.len() < PAGE_SIZE
-                    && let Some(name) = names.next()
-                {
-                    let record = match registry.lookup::<R>(self.home, &name, deadline).await {
-                        // A page skips a corrupt record too.
-                        Err(RegistryError::Damaged(_)) => None,
-                        lookup => lookup?.record,
-                    };
-                    picked.extend(record.and_then(|record| pick(&name, record)));
-                }
-                let has_more = names.next().is_some();
-                return Ok(Page { picked, has_more });
+                return Ok(self.read_page(names, PAGE_SIZE, pick).await?);
             }
             let after = self.after.map(|name| format!("{}/{name}", self.accessor));
             let page = registry.page::<R, _>(
@@ -281,10 +282,34 @@ impl<'a> RoleListing<'a> {
         })
     }
 
+    /// Reads records by name, until `limit` are picked.
+    async fn read_page<R: Record>(
+        self,
+        names: Vec<String>,
+        limit: usize,
+        pick: impl Fn(&str, Arc<R>) -> Option<RolePolicies>,
+    ) -> Result<Page<RolePolicies>, RegistryError> {
+        let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+        let (mut names, mut picked) = (names.into_iter(), Vec::new());
+        while picked.len() < limit
+            && let Some(name) = names.next()
+        {
+            let record = match registry.lookup::<R>(self.home, &name, deadline).await {
+                // A page skips a corrupt record too.
+                Err(RegistryError::Damaged(_)) => None,
+                lookup => lookup?.record,
+            };
+            picked.extend(record.and_then(|record| pick(&name, record)));
+        }
+        let has_more = names.next().is_some();
+        Ok(Page { picked, has_more })
+    }
+
     /// The record names that `filter` selects after the cursor.
     async fn holder_names<R: Record>(
         self,
         filter: HolderFilter<'a>,
+        mapping_directory: Option<&str>,
         describe: &Describe<R>,
     ) -> Result<Vec<String>, RegistryError> {
         let mut holder_names =
@@ -294,10 +319,13 @@ impl<'a> RoleListing<'a> {
         let mut names = Vec::new();
         match self.after {
             Some(after) => holder_names.retain(|name| name[prefix.len()..] > *after),
-            None if filter.may_read_all => {}
             None => {
-                let mut all_names = self.names_with_key(ANY_ROLE_KEY, describe).await?.into_iter();
-                names.extend(all_names.find(|name| !(filter.may_read)(&name[prefix.len()..])));
+                let visibility = filter.visibility;
+                names.extend(
+                    visibility
+                        .first_unreadable::<R>(self.accessor, mapping_directory)
+                        .await?,
+                );
             }
         }
         names.extend(holder_names);

@@ -3,7 +3,11 @@
 //! Any token may ask. A record is examined only if the caller may both list and read it at its own route, so the response
 //! reveals nothing new. The others are reported as unknown, whether or not they have the policy.
 
-use super::{normalize_policy_name, visibility};
+use super::{
+    normalize_policy_name,
+    unreadable::{RoleVisibility, has_unreadable_entity, has_unreadable_group},
+    visibility,
+};
 use crate::{
     call::Call,
     envelope,
@@ -27,11 +31,10 @@ use conclave_service::{
 };
 use conclave_vault_permissions::identity::{
     entity::{self, EntityKey, SharedKey},
-    group::{Group, Groups},
-    search_keys,
+    group::Groups,
 };
 use conclave_vault_policy::Operation;
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, time::Duration};
 use tokio::{
     task::yield_now,
     time::{Instant, timeout_at},
@@ -114,17 +117,18 @@ impl HolderSearch<'_> {
         };
         // Mappings have several directories, which are checked for each.
         let has_mappings = auth_kind.is_some_and(AuthKind::has_mappings);
-        if !has_mappings && !self.may(Operation::List, &directory) {
+        if self.has_use_limit() || (!has_mappings && !self.may(Operation::List, &directory)) {
             self.add_unknown(kind, Some(mount), DENIED);
             return Ok(());
         }
-        let (policy, has_use_limit) = (self.policy.clone(), self.has_use_limit());
-        let may_read = |name: &str| {
-            !has_use_limit && visibility::may(call, Operation::Read, &format!("{directory}{name}"))
-        };
-        let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl());
-        let may_read_all =
-            !has_use_limit && acl.is_none_or(|acl| acl.allows_all_reads_below(namespace, &directory));
+        let (policy, visibility) = (
+            self.policy.clone(),
+            RoleVisibility {
+                call,
+                mount,
+                role_directory: &directory,
+            },
+        );
         let mut after: Option<String> = None;
         loop {
             let listing = RoleListing {
@@ -135,8 +139,7 @@ impl HolderSearch<'_> {
                 only: None,
                 holders: Some(HolderFilter {
                     policy: &policy,
-                    may_read_all,
-                    may_read: &may_read,
+                    visibility,
                 }),
             };
             // A node's first search builds the index, which continues after the time is up.
@@ -149,8 +152,8 @@ impl HolderSearch<'_> {
             for role in page.picked {
                 let can_select = role.can_select.as_ref();
                 let is_readable = match &role.mapping {
-                    Some(mapping) => self.may_list_and_read(mount, &mapping.path),
-                    None => may_read(&role.name),
+                    Some(mapping) => visibility.may_read_mapping(&mapping.path),
+                    None => visibility.may_read(None, &role.name),
                 };
                 if !is_readable {
                     self.add_unknown(kind, Some(mount), DENIED);
@@ -168,11 +171,6 @@ impl HolderSearch<'_> {
         }
     }
 
-    fn may_list_and_read(&self, mount: &str, path: &str) -> bool {
-        let may_list = |(directory, _)| self.may(Operation::List, &format!("{mount}{directory}/"));
-        path.rsplit_once('/').is_none_or(may_list) && self.may(Operation::Read, &format!("{mount}{path}"))
-    }
-
     async fn search_groups(&mut self) -> Result<(), OperationError> {
         let (call, kind) = (self.call, "group");
         if self.has_use_limit() || !visibility::may_list_identities(call, kind) {
@@ -182,20 +180,14 @@ impl HolderSearch<'_> {
         let registry = call.app.operations.registry();
         let records = registry.records(call.namespace_path(), call.deadline()).await?;
         let groups = Groups::load(&records)?;
-        let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl());
-        let may_read_all = acl.is_none_or(|acl| {
-            acl.allows_all_reads_below(namespace, "identity/group/id/")
-                || acl.allows_all_reads_below(namespace, "identity/group/name/")
-        });
         // The unknown holders must not depend on who has the policy.
-        let candidates: Vec<&Arc<Group>> = match may_read_all {
-            true => groups.with_policy(&self.policy).iter().collect(),
-            false => groups.all().collect(),
-        };
-        for group in candidates {
+        if has_unreadable_group(call, &groups) {
+            self.add_unknown(kind, None, DENIED);
+        }
+        for group in groups.with_policy(&self.policy) {
             if !visibility::may_read_identity(call, kind, &group.id, &group.name) {
                 self.add_unknown(kind, None, DENIED);
-            } else if group.policies.contains(&self.policy) {
+            } else {
                 self.add(new_holder(kind, group.name.clone(), Some(group.id.clone())));
             }
         }
@@ -210,7 +202,10 @@ impl HolderSearch<'_> {
         }
         // If the index is not ready in time, the scan reports what it cannot search as unknown.
         let index_result = timeout_at(self.ends_at, indexed_entity_ids(call, &self.policy)).await;
-        if let Ok(Ok(Some(ids))) = index_result {
+        if let Ok(Ok((ids, has_unreadable))) = index_result {
+            if has_unreadable {
+                self.add_unknown(kind, None, DENIED);
+            }
             for (position, page) in ids.chunks(ENTITIES_PER_PAGE).enumerate() {
                 if position > 0 && !self.has_time_left(kind, None).await {
                     break;
@@ -332,25 +327,13 @@ impl HolderSearch<'_> {
     }
 }
 
-/// The IDs of all entities that have a policy, in byte order. `None` unless the caller may read every entity by its ID, because
-/// the unknown holders must not depend on who has the policy.
-async fn indexed_entity_ids(call: &Call, policy: &str) -> Result<Option<Vec<String>>, OperationError> {
+/// The IDs of all entities that have a policy, in byte order, and whether the caller may not read some entity. The unknown
+/// holders must not depend on who has the policy.
+async fn indexed_entity_ids(call: &Call, policy: &str) -> Result<(Vec<String>, bool), OperationError> {
     let (app, home) = (&call.app, call.namespace_path());
-    let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl());
-    if acl.is_some_and(|acl| !acl.allows_all_reads_below(namespace, "identity/entity/id/")) {
-        let all_ids = search_keys::all_ids(app, home).await?;
-        for page in all_ids.chunks(ENTITIES_PER_PAGE) {
-            for id in page {
-                if !visibility::may(call, Operation::Read, &format!("identity/entity/id/{id}")) {
-                    return Ok(None);
-                }
-            }
-            yield_now().await;
-        }
-    }
     let mut ids = entity::ids_with_key(app, home, SharedKey::Policy(policy), usize::MAX).await?;
     ids.sort_unstable();
-    Ok(Some(ids))
+    Ok((ids, has_unreadable_entity(call).await?))
 }
 
 fn new_holder(kind: &str, name: String, id: Option<String>) -> PolicyHolder {

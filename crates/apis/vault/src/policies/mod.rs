@@ -2,6 +2,7 @@
 //! reads back exactly as it was written.
 
 mod holders;
+pub(crate) mod unreadable;
 pub mod visibility;
 mod write_request;
 

@@ -3,7 +3,7 @@
 use crate::{call::Call, logins::RoleListing, search};
 use conclave_proto::kinds::{AuthKind, LoginGrants};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
-use conclave_vault_policy::Operation;
+use conclave_vault_policy::{NameRanges, Operation};
 use futures::{FutureExt, future::BoxFuture};
 use std::collections::BTreeMap;
 
@@ -18,6 +18,12 @@ pub fn may(call: &Call, operation: Operation, path: &str) -> bool {
         let decision = acl.decide(&search::request(call, operation, path));
         decision.is_some_and(|decision| operation != Operation::List || decision.keys.is_none())
     })
+}
+
+/// The ranges of names in a directory on which the caller's reads are decided alike. `None` if it may read every name.
+pub fn name_ranges(call: &Call, directory: &str) -> Option<NameRanges> {
+    let (namespace, acl) = (&call.address.namespace.path, call.bearer.acl()?);
+    (!acl.allows_all_reads_below(namespace, directory)).then(|| NameRanges::new(acl, namespace, directory))
 }
 
 /// `kind` is `group` or `entity`. Both lists show IDs and names.

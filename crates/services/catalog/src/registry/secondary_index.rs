@@ -13,7 +13,7 @@ use conclave_cluster::{
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
-use conclave_types::{cache::BoundedCache, name::NamespacePath};
+use conclave_types::{cache::BoundedCache, name::NamespacePath, path_map::PathMap};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -70,7 +70,11 @@ pub(super) struct SecondaryIndex {
     /// Each record that has a key or a text, or is in `by_name`.
     records: BTreeMap<SecretId, IndexEntry>,
     by_key: BTreeMap<NameHmac, BTreeSet<SecretId>>,
-    by_name: BTreeMap<String, SecretId>,
+    by_name: PathMap<IndexedName>,
+    /// The records with [`Registry::MARK_KEY`], in the order of [`Registry::page`].
+    marked: BTreeMap<NameHmac, SecretId>,
+    /// How many records the last rebuild read, including those without a key.
+    rebuilt_count: usize,
     key_count: usize,
     text_bytes: usize,
 }
@@ -83,7 +87,27 @@ struct IndexEntry {
     text: String,
 }
 
+/// A record in the index by name.
+pub struct IndexedName {
+    secret: SecretId,
+    /// Its position in the order of [`Registry::page`].
+    pub position: NameHmac,
+}
+
+/// The names in a folder, in this node's applied state. Other uses of the index wait until this is dropped.
+pub struct SortedNames(OwnedMutexGuard<SecondaryIndex>);
+
+impl SortedNames {
+    /// The names are without the folder and its slash.
+    pub fn entries(&self) -> &PathMap<IndexedName> {
+        &self.0.by_name
+    }
+}
+
 impl Registry {
+    /// The index key that selects a record for [`Self::marked_names`].
+    pub const MARK_KEY: &'static str = "mark";
+
     /// The index key that gives a record a text for [`Self::search_texts`]. It is not hashed.
     pub fn text_key(text: &str) -> String {
         format!("{TEXT_KEY_PREFIX}{text}")
@@ -119,25 +143,67 @@ impl Registry {
         Ok(secrets.map(|secret| index.records[secret].name.clone()).collect())
     }
 
-    /// The names of the records whose [text](Self::text_key) contains one of `parts`, each with `true`. With
-    /// `includes_others`, also the other indexed records, each with `false`. The order and `after` are those of
+    /// The names of the records whose [text](Self::text_key) contains one of `parts`. The order and `after` are those of
     /// [`Self::page`].
     pub async fn search_texts<R: IndexedRecord>(
         &self,
         namespace: &NamespacePath,
         parts: &[String],
-        includes_others: bool,
         after: Option<&str>,
         deadline: Instant,
-    ) -> Result<Vec<(String, bool)>, RegistryError> {
+    ) -> Result<Vec<String>, RegistryError> {
         let (index, keyring) = self
             .index_by_key(namespace, R::FOLDER, own_keys::<R>, deadline)
             .await?;
         let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
         Ok(index.pick_in_page_order(after, |entry| {
             let is_match = parts.iter().any(|part| entry.text.contains(part.as_str()));
-            (is_match || includes_others).then(|| (entry.name.clone(), is_match))
+            is_match.then(|| entry.name.clone())
         }))
+    }
+
+    /// The names of up to `limit` records that have [`Self::MARK_KEY`]. The order and `after` are those of [`Self::page`].
+    pub async fn marked_names<R: IndexedRecord>(
+        &self,
+        namespace: &NamespacePath,
+        after: Option<&str>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Vec<String>, RegistryError> {
+        let (index, keyring) = self
+            .index_by_key(namespace, R::FOLDER, own_keys::<R>, deadline)
+            .await?;
+        let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
+        let entries = index
+            .marked
+            .range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        Ok(entries
+            .take(limit)
+            .map(|(_, secret)| index.records[secret].name.clone())
+            .collect())
+    }
+
+    /// The position of a name in the order of [`Self::page`].
+    pub async fn page_position<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<NameHmac, RegistryError> {
+        let applied_index = self.cluster.view().applied_index().unwrap_or(0);
+        let keyring = self.sealer.keyring_as_of(applied_index, deadline).await?;
+        Ok(Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name))
+    }
+
+    /// Records that cannot be decrypted are skipped.
+    pub async fn sorted_names<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folder: &str,
+        deadline: Instant,
+    ) -> Result<SortedNames, RegistryError> {
+        let (index, _) = self.index_by_name::<R>(namespace, folder, deadline).await?;
+        Ok(SortedNames(index))
     }
 
     async fn index_by_key<R: Record>(
@@ -169,10 +235,9 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
         let (index, _) = self.index_by_name::<R>(namespace, folder, deadline).await?;
-        let range = (Bound::Excluded(format!("{folder}/{after}")), Bound::Unbounded);
-        let names = index.by_name.range::<String, _>(range).take(limit);
-        let names = names.filter_map(|(name, _)| Some(name.split_once('/')?.1.to_owned()));
-        Ok(names.collect())
+        let names = index.by_name.range("", after, None).map(|(name, _)| name);
+        let names = names.skip_while(|name| *name == after).take(limit);
+        Ok(names.map(str::to_owned).collect())
     }
 
     /// The names in a folder that contain `part`, without the folder and its slash. The order and `after`, which has the
@@ -228,14 +293,15 @@ impl Registry {
         }
         let keyring = self.sealer.keyring_as_of(applied_index, deadline).await?;
         // Most folders are small, and are read again faster than a busy cluster's writes.
-        let writes_max = match id.is_by_name {
-            true => index.records.len() * WRITES_PER_RECORD,
-            false => usize::MAX,
-        };
+        let writes_max = index.records.len().max(index.rebuilt_count) * WRITES_PER_RECORD;
         let written_secrets = index
             .applied_index
             .and_then(|since| self.recent_writes.since(&self.cluster, since))
             .filter(|secrets| secrets.len() <= writes_max);
+        if written_secrets.as_ref().is_some_and(BTreeSet::is_empty) {
+            index.applied_index = Some(applied_index);
+            return Ok((index, keyring));
+        }
         let cluster = self.cluster.clone();
         let source = Source {
             id: id.clone(),
@@ -303,6 +369,7 @@ impl SecondaryIndex {
                 return Ok(());
             };
             after = Some(*last);
+            self.rebuilt_count += batch.len();
             for record in batch.iter().filter_map(|(_, record)| record.as_ref()) {
                 self.insert(source, record);
             }
@@ -345,14 +412,25 @@ impl SecondaryIndex {
             .iter()
             .filter_map(|key| key.strip_prefix(TEXT_KEY_PREFIX))
             .collect();
-        let keys = keys.iter().filter(|key| !key.starts_with(TEXT_KEY_PREFIX));
+        let is_marked = keys.iter().any(|key| key == Registry::MARK_KEY);
+        let keys = keys
+            .iter()
+            .filter(|key| !key.starts_with(TEXT_KEY_PREFIX) && *key != Registry::MARK_KEY);
         let keys: Vec<NameHmac> = keys.map(|key| hash(source.layout(), key)).collect();
-        if source.id.is_by_name {
-            self.by_name
-                .insert(decrypted_record.name.clone(), stored_record.secret);
-        } else if keys.is_empty() && text.is_empty() {
+        if !source.id.is_by_name && !is_marked && keys.is_empty() && text.is_empty() {
             return;
         }
+        let (secret, position) = (
+            stored_record.secret,
+            source.layout().name_hmac(source.id.kind, &decrypted_record.name),
+        );
+        if source.id.is_by_name {
+            self.by_name.insert(
+                without_folder(&decrypted_record.name).to_owned(),
+                IndexedName { secret, position },
+            );
+        }
+        self.marked.extend(is_marked.then_some((position, secret)));
         for key in &keys {
             self.by_key.entry(*key).or_default().insert(stored_record.secret);
         }
@@ -360,7 +438,7 @@ impl SecondaryIndex {
         self.text_bytes += text.len();
         let entry = IndexEntry {
             name: decrypted_record.name.clone(),
-            name_hmac: source.layout().name_hmac(source.id.kind, &decrypted_record.name),
+            name_hmac: position,
             keys,
             text,
         };
@@ -368,13 +446,26 @@ impl SecondaryIndex {
     }
 
     fn remove(&mut self, secret: SecretId) {
-        let Some(IndexEntry { name, keys, text, .. }) = self.records.remove(&secret) else {
+        let Some(IndexEntry {
+            name,
+            name_hmac,
+            keys,
+            text,
+        }) = self.records.remove(&secret)
+        else {
             return;
         };
         self.text_bytes -= text.len();
         // A record that was deleted and created again is a new secret, which may already be indexed.
-        if self.by_name.get(&name) == Some(&secret) {
-            self.by_name.remove(&name);
+        if self
+            .by_name
+            .get(without_folder(&name))
+            .is_some_and(|entry| entry.secret == secret)
+        {
+            self.by_name.remove(without_folder(&name));
+        }
+        if self.marked.get(&name_hmac) == Some(&secret) {
+            self.marked.remove(&name_hmac);
         }
         self.key_count -= keys.len();
         for key in &keys {
@@ -389,10 +480,14 @@ impl SecondaryIndex {
     }
 
     fn memory_bytes(&self) -> usize {
-        (self.records.len() + self.by_key.len() + self.by_name.len()) * RECORD_BYTES
-            + self.key_count * KEY_BYTES
+        (self.records.len() + self.by_key.len() + self.by_name.key_count()) * RECORD_BYTES
+            + (self.key_count + self.marked.len()) * KEY_BYTES
             + self.text_bytes
     }
+}
+
+fn without_folder(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(_, name)| name)
 }
 
 /// Keys are hashed, so that a long one takes no more memory.

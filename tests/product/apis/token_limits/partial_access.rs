@@ -1,0 +1,184 @@
+//! Searches by a caller who may read only some people, groups or roles, and the list of aliases, read only their results.
+
+use super::{enable_approle, keys, start, text};
+use conclave_testkit::{TestCluster, requests::metric, vault::Vault};
+use futures::{StreamExt, stream};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+const COUNT: usize = 300;
+/// Allows for concurrent maintenance. A scan reads at least `COUNT` rows.
+const SLACK_ROWS: u64 = 100;
+
+async fn rows_read(cluster: &TestCluster) -> u64 {
+    metric(cluster, 0, "conclave_state_rows_read_total").await as u64
+}
+
+/// The response, and the fewest rows that it took in three attempts. The first builds the indexes.
+async fn read(cluster: &TestCluster, caller: &Vault, path: &str) -> (Value, u64) {
+    let (mut data, mut rows) = (Value::Null, u64::MAX);
+    for _ in 0..3 {
+        let before = rows_read(cluster).await;
+        data = caller.get(path).await.expect(200).json()["data"].take();
+        rows = rows.min(rows_read(cluster).await - before);
+    }
+    (data, rows)
+}
+
+async fn write(root: &Vault, path: &str, body: Value) {
+    let response = root.post(path, body).await;
+    assert!(response.status < 300, "{path}: {}", response.text());
+}
+
+fn column(rows: &Value, field: &str) -> BTreeSet<String> {
+    let rows = rows.as_array().into_iter().flatten();
+    rows.map(|row| text(&row[field])).collect()
+}
+
+#[tokio::test]
+async fn holders_are_unknown_if_any_record_is_unreadable_whoever_has_the_policy() {
+    let (cluster, root) = start().await;
+    enable_approle(&root, json!({})).await;
+    write(&root, "sys/auth/ldap", json!({"type": "ldap"})).await;
+    let directories = [
+        "identity/entity/name",
+        "identity/group/name",
+        "auth/approle/role",
+        "auth/ldap/groups",
+    ];
+    let add = async |number: usize| {
+        let policies = if number == 7 { "wanted" } else { "other" };
+        for directory in directories {
+            write(
+                &root,
+                &format!("{directory}/N{number}"),
+                json!({"policies": policies}),
+            )
+            .await;
+        }
+    };
+    stream::iter([7, 299]).for_each(add).await;
+    let holder_names = BTreeSet::from(["N7", "n7", "group:n7"].map(str::to_owned));
+
+    let search = async || {
+        let mut costs = Vec::new();
+        for (name_rules, is_shown, is_complete) in [
+            (&[("+", "read")][..], true, true),
+            (&[("n*", "read"), ("app", "read"), ("nobody", "deny")], true, true),
+            (&[("*", "read"), ("N299", "deny")], true, false),
+            (&[("*", "read"), ("n7", "deny")], false, false),
+            (&[("n7", "read")], true, false),
+        ] {
+            let rule = |path: &str, capability: &str| {
+                format!("path {path:?} {{ capabilities = [{capability:?}] }}\n")
+            };
+            let mut policy = rule("sys/auth", "read") + &rule("auth/ldap/config", "read");
+            for directory in directories {
+                policy += &rule(&format!("{directory}/"), "list");
+                for (name, capability) in name_rules {
+                    policy += &rule(&format!("{directory}/{name}"), capability);
+                }
+            }
+            policy += &rule("auth/token/roles/", "list");
+            root.write_policy("partial", &policy).await;
+            let (caller, _) = root.create_token(json!({"policies": ["partial"]})).await;
+            let unknown_kinds = match is_complete {
+                true => &["token"][..],
+                false => &["entity", "group", "role", "token"],
+            };
+            let mut unknowns = Vec::new();
+            for policy in ["wanted", "unused"] {
+                let path = format!("sys/internal/ui/policy-holders/{policy}");
+                let (data, rows) = read(&cluster, &caller, &path).await;
+                let context = format!("{name_rules:?}: {rows} rows for {data}");
+                let expected_names = Some(holder_names.clone()).filter(|_| is_shown && policy == "wanted");
+                assert_eq!(
+                    column(&data["holders"], "name"),
+                    expected_names.unwrap_or_default(),
+                    "{context}"
+                );
+                assert_eq!(
+                    Vec::from_iter(column(&data["unknown"], "kind")),
+                    unknown_kinds,
+                    "{context}"
+                );
+                assert_eq!(
+                    data["unknown"].as_array().map(Vec::len),
+                    Some(if is_complete { 1 } else { 5 }),
+                    "{context}"
+                );
+                costs.push(rows);
+                unknowns.push(data["unknown"].clone());
+            }
+            assert_eq!(unknowns[0], unknowns[1]);
+        }
+        costs
+    };
+    let baselines = search().await;
+    stream::iter(0..COUNT).for_each_concurrent(8, add).await;
+    let costs = search().await;
+    let is_flat = costs
+        .iter()
+        .zip(&baselines)
+        .all(|(rows, baseline)| *rows <= baseline + SLACK_ROWS);
+    assert!(is_flat, "{baselines:?}, then {costs:?}");
+}
+
+#[tokio::test]
+async fn unrelated_writes_do_not_cost_a_search_for_holders_rows_in_each_auth_mount() {
+    const MOUNT_COUNT: usize = 20;
+    let (cluster, root) = start().await;
+    for number in 0..MOUNT_COUNT {
+        write(&root, &format!("sys/auth/a{number}"), json!({"type": "approle"})).await;
+        write(
+            &root,
+            &format!("auth/a{number}/role/web"),
+            json!({"policies": "wanted"}),
+        )
+        .await;
+    }
+    let search = async || {
+        let before = rows_read(&cluster).await;
+        let response = root.get("sys/internal/ui/policy-holders/wanted").await;
+        assert_eq!(response.expect(200).json()["data"]["counts"]["role"], MOUNT_COUNT);
+        rows_read(&cluster).await - before
+    };
+    search().await;
+    let put = async |number: usize| {
+        root.put(&format!("s{number}"), json!({"a": "b"})).await;
+    };
+    stream::iter(0..COUNT).for_each_concurrent(8, put).await;
+    let rows = search().await;
+    assert!(rows < (MOUNT_COUNT * COUNT) as u64, "{rows}");
+}
+
+#[tokio::test]
+async fn pages_of_aliases_have_each_once_and_skip_the_other_entities() {
+    let (cluster, root) = start().await;
+    enable_approle(&root, json!({})).await;
+    let accessor = root.get("sys/auth/approle").await.expect(200).json()["data"]["accessor"].take();
+    let add_alias = async |number: usize| {
+        let alias = json!({"name": format!("a{number}"), "mount_accessor": accessor});
+        text(&root.post("identity/entity-alias", alias).await.expect(200).json()["data"]["id"])
+    };
+    let aliases = stream::iter(0..COUNT).map(add_alias).buffer_unordered(8);
+    let expected_ids: BTreeSet<String> = aliases.collect().await;
+    let list_path = "identity/entity-alias/id";
+    assert_eq!(keys(&root, list_path).await, Vec::from_iter(expected_ids.clone()));
+    let mut ids = Vec::<String>::new();
+    for page_size in [280, 20, 0] {
+        let after = ids.last().map_or("", String::as_str);
+        let page = keys(&root, &format!("{list_path}?limit=280&after={after}")).await;
+        assert_eq!(page.len(), page_size);
+        ids.extend(page);
+    }
+    assert_eq!(BTreeSet::from_iter(ids.clone()), expected_ids);
+
+    // Their entities stay.
+    let kept_id = ids.pop();
+    let delete = async |id: String| drop(root.delete(&format!("{list_path}/{id}")).await.expect(204));
+    stream::iter(ids).for_each_concurrent(8, delete).await;
+    let (data, rows) = read(&cluster, &root, &format!("{list_path}?list=true")).await;
+    assert_eq!(data["keys"], json!([kept_id]));
+    assert!(rows <= SLACK_ROWS, "{rows}");
+}
