@@ -1,6 +1,6 @@
 //! Finds the names in a directory that an ACL denies, with one decision for each range of names instead of each name.
 
-use super::acl::Acl;
+use super::{acl::Acl, case_folding};
 use conclave_types::{name::NamespacePath, path_map::PathMap};
 use std::collections::BTreeSet;
 
@@ -10,14 +10,16 @@ pub struct NameRanges {
     starts: BTreeSet<String>,
     /// A `+` matches a part of the name. A name with a slash can then differ from the rest of its range.
     has_segment_rules: bool,
+    ignores_case: bool,
 }
 
 impl NameRanges {
-    /// `directory` ends in a slash. If its names are case-insensitive, the ranges are of lowercase names.
+    /// `directory` ends in a slash.
     pub fn new(acl: &Acl, namespace: &NamespacePath, directory: &str) -> Self {
         let mut ranges = Self {
             starts: BTreeSet::from([String::new()]),
             has_segment_rules: false,
+            ignores_case: case_folding::has_name(directory),
         };
         let acls = std::iter::successors(Some(acl), |acl| acl.second_acl());
         for rules in acls.filter_map(Acl::rules) {
@@ -27,6 +29,11 @@ impl NameRanges {
             }
         }
         ranges
+    }
+
+    /// Whether rules apply to a name in every spelling. The ranges are then of lowercase names.
+    pub fn ignores_case(&self) -> bool {
+        self.ignores_case
     }
 
     fn add(&mut self, pattern: NamePattern<'_>) {

@@ -125,6 +125,68 @@ async fn holders_are_unknown_if_any_record_is_unreadable_whoever_has_the_policy(
 }
 
 #[tokio::test]
+async fn mappings_with_capitals_or_slashes_are_shown_or_unknown_like_others() {
+    let (_cluster, root) = start().await;
+    write(&root, "sys/auth/ldap", json!({"type": "ldap"})).await;
+    let config = json!({"url": "ldaps://127.0.0.1:1", "case_sensitive_names": true});
+    write(&root, "auth/ldap/config", config).await;
+    for name in ["Ops", "ops", "admins", "ops/Night"] {
+        write(
+            &root,
+            &format!("auth/ldap/groups/{name}"),
+            json!({"policies": "wanted"}),
+        )
+        .await;
+    }
+    let policy = r#"path "auth/ldap/config" { capabilities = ["read"] }
+        path "auth/ldap/+/" { capabilities = ["list"] }
+        path "auth/ldap/groups/o*" { capabilities = ["read"] }"#;
+    root.write_policy("partial", policy).await;
+    let (caller, _) = root.create_token(json!({"policies": ["partial"]})).await;
+    for is_complete in [false, true] {
+        for (policy, names) in [
+            ("wanted", &["group:Ops", "group:ops", "group:ops/Night"][..]),
+            ("unused", &[]),
+        ] {
+            let response = caller
+                .get(&format!("sys/internal/ui/policy-holders/{policy}"))
+                .await;
+            let data = response.expect(200).json()["data"].take();
+            assert_eq!(Vec::from_iter(column(&data["holders"], "name")), names);
+            assert_eq!(
+                data["unknown"].to_string().contains("auth/ldap/"),
+                !is_complete,
+                "{data}"
+            );
+        }
+        root.delete("auth/ldap/groups/admins").await.expect(204);
+    }
+}
+
+#[tokio::test]
+async fn a_list_has_an_alias_once_while_it_moves_between_entities() {
+    let (_cluster, root) = start().await;
+    enable_approle(&root, json!({})).await;
+    let accessor = root.get("sys/auth/approle").await.expect(200).json()["data"]["accessor"].take();
+    let create =
+        async |path: &str, body: Value| text(&root.post(path, body).await.expect(200).json()["data"]["id"]);
+    let mut aliases = BTreeSet::new();
+    for number in 0..COUNT {
+        let alias = json!({"name": format!("a{number}"), "mount_accessor": accessor});
+        aliases.insert(create("identity/entity-alias", alias).await);
+    }
+    let path = format!("identity/entity-alias/id/{}", aliases.first().expect("an alias"));
+    for _ in 0..50 {
+        let owner = json!({"canonical_id": create("identity/entity", json!({})).await});
+        let (ids, ()) = tokio::join!(
+            keys(&root, "identity/entity-alias/id"),
+            write(&root, &path, owner)
+        );
+        assert!(ids.iter().eq(&aliases), "{} aliases", ids.len());
+    }
+}
+
+#[tokio::test]
 async fn unrelated_writes_do_not_cost_a_search_for_holders_rows_in_each_auth_mount() {
     const MOUNT_COUNT: usize = 20;
     let (cluster, root) = start().await;

@@ -3,7 +3,7 @@
 
 use super::entity::{self, DIRECTORY, Entity, EntityIndex, EntityKey, audit_alias, fold_case};
 use conclave_api::AppState;
-use conclave_catalog::registry::{Page, Registry, RegistryError};
+use conclave_catalog::registry::{Page, Registry};
 use conclave_proto::{
     kinds::AuthKind,
     tasks::people::{LoginMetadata, Person, PersonLogin, fold_for_search},
@@ -18,7 +18,6 @@ use std::{
 use tokio::time::Instant;
 
 const DISABLED_KEY: &str = "disabled";
-const ENTITIES_PER_READ: usize = 256;
 
 impl Entity {
     /// Its merged IDs, certificates' principals and former names, and each account as `ACCESSOR/PROVIDER_ID`.
@@ -136,40 +135,13 @@ pub async fn page_with_aliases<T>(
     pick: impl Fn(Arc<Entity>) -> Option<T>,
     deadline: Instant,
 ) -> Result<Page<T>, OperationError> {
-    let registry = app.operations.registry();
-    let (mut picked, mut after) = (Vec::new(), after.map(|id| EntityKey::Id(id).path()));
-    loop {
-        let mut paths = registry
-            .marked_names::<Entity>(home, after.as_deref(), ENTITIES_PER_READ, deadline)
-            .await?;
-        for path in &paths {
-            let entity = match registry.lookup::<Entity>(home, path, deadline).await {
-                Err(RegistryError::Damaged(_)) => None,
-                lookup => lookup?.record,
-            };
-            let Some(value) = entity.and_then(&pick) else {
-                continue;
-            };
-            if picked.len() == limit {
-                return Ok(Page {
-                    picked,
-                    has_more: true,
-                });
-            }
-            picked.push(value);
-        }
-        if paths.len() < ENTITIES_PER_READ {
-            return Ok(Page {
-                picked,
-                has_more: false,
-            });
-        }
-        if Instant::now() >= deadline {
-            return Err(RegistryError::Late.into());
-        }
-        after = paths.pop();
-        tokio::task::yield_now().await;
-    }
+    let (registry, after) = (
+        app.operations.registry(),
+        after.map(|id| EntityKey::Id(id).path()),
+    );
+    Ok(registry
+        .page_of_marked(home, after.as_deref(), limit, pick, deadline)
+        .await?)
 }
 
 /// The IDs of a namespace's disabled entities, in byte order.
@@ -205,9 +177,15 @@ pub async fn count_denied(
         }
     }
     let [after, last] = positions;
-    let ids = registry.sorted_names::<Entity>(home, DIRECTORY, deadline).await?;
+    let ids = registry
+        .sorted_names::<Entity>(home, DIRECTORY, false, deadline)
+        .await?;
     let denied = ranges.denied(ids.entries(), "", may_read);
-    let positions = denied.map(|(_, entry)| Some(entry.position));
+    let secrets = denied.flat_map(|(_, secrets)| secrets);
+    if after.is_none() && last.is_none() {
+        return Ok(secrets.count());
+    }
+    let positions = secrets.map(|secret| Some(ids.position(secret)));
     Ok(positions
         .filter(|position| *position > after && (last.is_none() || *position <= last))
         .count())
@@ -224,10 +202,10 @@ pub async fn denied_keys(
 ) -> Result<Vec<String>, OperationError> {
     let (registry, deadline) = (app.operations.registry(), app.deadline());
     let (keys, directory) = if is_by_name {
-        let names = registry.sorted_names::<EntityIndex>(home, DIRECTORY, deadline);
+        let names = registry.sorted_names::<EntityIndex>(home, DIRECTORY, false, deadline);
         (names.await?, entity::NAME_DIRECTORY)
     } else {
-        let ids = registry.sorted_names::<Entity>(home, DIRECTORY, deadline);
+        let ids = registry.sorted_names::<Entity>(home, DIRECTORY, false, deadline);
         (ids.await?, "")
     };
     let denied = ranges.denied(keys.entries(), directory, may_read).take(limit);

@@ -59,6 +59,14 @@ pub(crate) struct MappedHolder {
     pub(super) mount_parameters: TokenParameters,
 }
 
+impl MappedHolder {
+    /// The directory within the mount that lists it. A name can have slashes. The configuration is in no list.
+    pub(crate) fn directory(&self) -> Option<&str> {
+        let (_, name) = self.principal.split_once(':')?;
+        self.path.strip_suffix(name)
+    }
+}
+
 /// Tells whether a request can get a token with only the named policy.
 pub(crate) type PolicySelector = Box<dyn Fn(&str) -> bool + Send + Sync>;
 
@@ -244,7 +252,11 @@ impl<'a> RoleListing<'a> {
         }
         let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
         let page = registry.page::<R, _>(self.home, self.accessor, None, usize::MAX, pick, deadline);
-        Ok(page.await?.picked)
+        let mut mappings = page.await?.picked;
+        if self.holders.is_some() {
+            mappings.sort_unstable_by(|mapping, other| mapping.name.cmp(&other.name));
+        }
+        Ok(mappings)
     }
 
     pub(crate) fn with_policies<R: Record>(

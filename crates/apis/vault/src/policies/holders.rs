@@ -151,11 +151,7 @@ impl HolderSearch<'_> {
             after = page.picked.last().map(|role| role.name.clone());
             for role in page.picked {
                 let can_select = role.can_select.as_ref();
-                let is_readable = match &role.mapping {
-                    Some(mapping) => visibility.may_read_mapping(&mapping.path),
-                    None => visibility.may_read(None, &role.name),
-                };
-                if !is_readable {
+                if !visibility.may_read(&role) {
                     self.add_unknown(kind, Some(mount), DENIED);
                 } else if role.policies.contains(&self.policy)
                     || can_select.is_some_and(|can_select| can_select(&self.policy))

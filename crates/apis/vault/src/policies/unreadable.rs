@@ -1,7 +1,7 @@
 //! Finds out whether there is a role, group or entity that the caller may not read, without checking each one.
 
 use super::visibility::{may, may_read_identity, name_ranges};
-use crate::call::Call;
+use crate::{call::Call, logins::RolePolicies};
 use conclave_catalog::registry::{Record, RegistryError};
 use conclave_service::operations::OperationError;
 use conclave_vault_permissions::identity::{
@@ -21,22 +21,17 @@ pub(crate) struct RoleVisibility<'a> {
 }
 
 impl RoleVisibility<'_> {
-    /// `mapping_directory` is within the mount, and `None` for a user or role.
-    pub(super) fn may_read(self, mapping_directory: Option<&str>, name: &str) -> bool {
-        match mapping_directory {
-            Some(directory) => self.may_read_mapping(&format!("{directory}{name}")),
-            None => may_read_in(self.call, self.role_directory, name),
-        }
-    }
-
-    /// Whether the caller may read a path within the mount, and list its directory if it has one.
-    pub(super) fn may_read_mapping(self, path: &str) -> bool {
+    pub(super) fn may_read(self, role: &RolePolicies) -> bool {
         let (call, mount) = (self.call, self.mount);
-        let may_list = |(directory, _)| may(call, Operation::List, &format!("{mount}{directory}/"));
-        path.rsplit_once('/').is_none_or(may_list) && may_read_in(call, mount, path)
+        let Some(mapping) = &role.mapping else {
+            return may_read_in(call, self.role_directory, &role.name);
+        };
+        let may_list = |directory| may(call, Operation::List, &format!("{mount}{directory}"));
+        mapping.directory().is_none_or(may_list) && may_read_in(call, mount, &mapping.path)
     }
 
-    /// The name of a record in the mount's folder that the caller may not read.
+    /// The name of a record in the mount's folder that the caller may not read. `mapping_directory` is within the mount,
+    /// and `None` for users or roles.
     pub(crate) async fn first_unreadable<R: Record>(
         self,
         accessor: &str,
@@ -58,11 +53,12 @@ impl RoleVisibility<'_> {
             return Ok(None);
         };
         let names = registry
-            .sorted_names::<R>(home, accessor, call.deadline())
+            .sorted_names::<R>(home, accessor, ranges.ignores_case(), call.deadline())
             .await?;
         let may_read = |name: &str| may_read_in(call, &directory, name);
         let first_entry = ranges.denied(names.entries(), "", may_read).next();
-        Ok(first_entry.map(|(name, _)| format!("{accessor}/{name}")))
+        let secret = first_entry.and_then(|(_, secrets)| secrets.first());
+        Ok(secret.map(|secret| names.name(secret).to_owned()))
     }
 }
 

@@ -153,7 +153,7 @@ impl Registry {
         })
     }
 
-    fn find<R: Record>(
+    pub(super) fn find<R: Record>(
         &self,
         view: &StateView,
         keyring: &Keyring,

@@ -5,7 +5,7 @@
 
 use super::{
     Record, Registry, RegistryError,
-    lookup::{READ_BATCH, read_batch},
+    lookup::{Page, READ_BATCH, read_batch},
     stored::{Layout, StoredRecord},
 };
 use conclave_cluster::{
@@ -46,8 +46,21 @@ pub(super) struct IndexId {
     namespace: NamespacePath,
     kind: &'static str,
     folder: String,
-    /// Whether it orders all records by name. Otherwise it finds them by their keys.
-    is_by_name: bool,
+    order: IndexOrder,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum IndexOrder {
+    Keys,
+    Name,
+    LowercaseName,
+}
+
+/// A locked index, and the state that it describes.
+struct CurrentIndex {
+    index: OwnedMutexGuard<SecondaryIndex>,
+    keyring: Arc<Keyring>,
+    view: Arc<StateView>,
 }
 
 /// Returns a record's keys, or `None` if it is corrupt.
@@ -70,7 +83,7 @@ pub(super) struct SecondaryIndex {
     /// Each record that has a key or a text, or is in `by_name`.
     records: BTreeMap<SecretId, IndexEntry>,
     by_key: BTreeMap<NameHmac, BTreeSet<SecretId>>,
-    by_name: PathMap<IndexedName>,
+    by_name: PathMap<Vec<SecretId>>,
     /// The records with [`Registry::MARK_KEY`], in the order of [`Registry::page`].
     marked: BTreeMap<NameHmac, SecretId>,
     /// How many records the last rebuild read, including those without a key.
@@ -87,25 +100,28 @@ struct IndexEntry {
     text: String,
 }
 
-/// A record in the index by name.
-pub struct IndexedName {
-    secret: SecretId,
-    /// Its position in the order of [`Registry::page`].
-    pub position: NameHmac,
-}
-
 /// The names in a folder, in this node's applied state. Other uses of the index wait until this is dropped.
 pub struct SortedNames(OwnedMutexGuard<SecondaryIndex>);
 
 impl SortedNames {
-    /// The names are without the folder and its slash.
-    pub fn entries(&self) -> &PathMap<IndexedName> {
+    /// The records by name, without the folder and its slash. A lowercase name can stand for several.
+    pub fn entries(&self) -> &PathMap<Vec<SecretId>> {
         &self.0.by_name
+    }
+
+    /// The stored name of one of the [entries](Self::entries), with the folder.
+    pub fn name(&self, secret: &SecretId) -> &str {
+        &self.0.records[secret].name
+    }
+
+    /// The position of one of the [entries](Self::entries) in the order of [`Registry::page`].
+    pub fn position(&self, secret: &SecretId) -> NameHmac {
+        self.0.records[secret].name_hmac
     }
 }
 
 impl Registry {
-    /// The index key that selects a record for [`Self::marked_names`].
+    /// The index key that selects a record for [`Self::page_of_marked`].
     pub const MARK_KEY: &'static str = "mark";
 
     /// The index key that gives a record a text for [`Self::search_texts`]. It is not hashed.
@@ -137,7 +153,8 @@ impl Registry {
         limit: usize,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
-        let (index, keyring) = self.index_by_key(namespace, folder, keys_of, deadline).await?;
+        let CurrentIndex { index, keyring, .. } =
+            self.index_by_key(namespace, folder, keys_of, deadline).await?;
         let key = hash(Layout::of::<R>(&keyring, namespace), key);
         let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
         Ok(secrets.map(|secret| index.records[secret].name.clone()).collect())
@@ -152,7 +169,7 @@ impl Registry {
         after: Option<&str>,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
-        let (index, keyring) = self
+        let CurrentIndex { index, keyring, .. } = self
             .index_by_key(namespace, R::FOLDER, own_keys::<R>, deadline)
             .await?;
         let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
@@ -162,25 +179,39 @@ impl Registry {
         }))
     }
 
-    /// The names of up to `limit` records that have [`Self::MARK_KEY`]. The order and `after` are those of [`Self::page`].
-    pub async fn marked_names<R: IndexedRecord>(
+    /// Like [`Self::page`], but reads only the records that have [`Self::MARK_KEY`], all from one state.
+    pub async fn page_of_marked<R: IndexedRecord, T>(
         &self,
         namespace: &NamespacePath,
         after: Option<&str>,
         limit: usize,
+        pick: impl Fn(Arc<R>) -> Option<T>,
         deadline: Instant,
-    ) -> Result<Vec<String>, RegistryError> {
-        let (index, keyring) = self
+    ) -> Result<Page<T>, RegistryError> {
+        let CurrentIndex { index, keyring, view } = self
             .index_by_key(namespace, R::FOLDER, own_keys::<R>, deadline)
             .await?;
         let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
-        let entries = index
+        let mut entries = index
             .marked
             .range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        Ok(entries
-            .take(limit)
-            .map(|(_, secret)| index.records[secret].name.clone())
-            .collect())
+        let names = entries.by_ref().take(limit);
+        let names = Vec::from_iter(names.map(|(_, secret)| index.records[secret].name.clone()));
+        let has_more = entries.next().is_some();
+        drop(index);
+        let mut picked = Vec::new();
+        for batch in names.chunks(READ_BATCH) {
+            if Instant::now() >= deadline {
+                return Err(RegistryError::Late);
+            }
+            for name in batch {
+                let (_, stored_record) = self.find::<R>(&view, &keyring, namespace, name)?;
+                let record = stored_record.and_then(|stored_record| stored_record.record::<R>().ok());
+                picked.extend(record.and_then(&pick));
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(Page { picked, has_more })
     }
 
     /// The position of a name in the order of [`Self::page`].
@@ -200,10 +231,18 @@ impl Registry {
         &self,
         namespace: &NamespacePath,
         folder: &str,
+        ignores_case: bool,
         deadline: Instant,
     ) -> Result<SortedNames, RegistryError> {
-        let (index, _) = self.index_by_name::<R>(namespace, folder, deadline).await?;
-        Ok(SortedNames(index))
+        let order = if ignores_case {
+            IndexOrder::LowercaseName
+        } else {
+            IndexOrder::Name
+        };
+        let current_index = self
+            .index_by_name::<R>(namespace, folder, order, deadline)
+            .await?;
+        Ok(SortedNames(current_index.index))
     }
 
     async fn index_by_key<R: Record>(
@@ -212,13 +251,13 @@ impl Registry {
         folder: &str,
         keys_of: impl Fn(Arc<R>) -> Vec<String> + Send + Sync + 'static,
         deadline: Instant,
-    ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
+    ) -> Result<CurrentIndex, RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let id = IndexId {
             namespace: namespace.clone(),
             kind: R::KIND,
             folder: folder.to_owned(),
-            is_by_name: false,
+            order: IndexOrder::Keys,
         };
         let keys_of: KeysOf = Box::new(move |stored_record| stored_record.record::<R>().ok().map(&keys_of));
         self.current_index(id, keys_of, deadline).await
@@ -234,7 +273,9 @@ impl Registry {
         limit: usize,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
-        let (index, _) = self.index_by_name::<R>(namespace, folder, deadline).await?;
+        let CurrentIndex { index, .. } = self
+            .index_by_name::<R>(namespace, folder, IndexOrder::Name, deadline)
+            .await?;
         let names = index.by_name.range("", after, None).map(|(name, _)| name);
         let names = names.skip_while(|name| *name == after).take(limit);
         Ok(names.map(str::to_owned).collect())
@@ -250,7 +291,9 @@ impl Registry {
         after: Option<&str>,
         deadline: Instant,
     ) -> Result<Vec<String>, RegistryError> {
-        let (index, keyring) = self.index_by_name::<R>(namespace, folder, deadline).await?;
+        let CurrentIndex { index, keyring, .. } = self
+            .index_by_name::<R>(namespace, folder, IndexOrder::Name, deadline)
+            .await?;
         let after = after.map(|name| Layout::of::<R>(&keyring, namespace).name_hmac(R::KIND, name));
         Ok(index.pick_in_page_order(after, |entry| {
             let (_, name) = entry.name.split_once('/')?;
@@ -262,14 +305,15 @@ impl Registry {
         &self,
         namespace: &NamespacePath,
         folder: &str,
+        order: IndexOrder,
         deadline: Instant,
-    ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
+    ) -> Result<CurrentIndex, RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let id = IndexId {
             namespace: namespace.clone(),
             kind: R::KIND,
             folder: folder.to_owned(),
-            is_by_name: true,
+            order,
         };
         let keys_of: KeysOf = Box::new(|stored_record| stored_record.record::<R>().is_ok().then(Vec::new));
         self.current_index(id, keys_of, deadline).await
@@ -281,7 +325,7 @@ impl Registry {
         id: IndexId,
         keys_of: KeysOf,
         deadline: Instant,
-    ) -> Result<(OwnedMutexGuard<SecondaryIndex>, Arc<Keyring>), RegistryError> {
+    ) -> Result<CurrentIndex, RegistryError> {
         let shared_index = self.indexes.get_or_insert_with(id.clone(), 0, Arc::default);
         let lock_future = timeout_at(deadline, shared_index.clone().lock_owned());
         let mut index = lock_future.await.map_err(|_| RegistryError::Late)?;
@@ -300,7 +344,7 @@ impl Registry {
             .filter(|secrets| secrets.len() <= writes_max);
         if written_secrets.as_ref().is_some_and(BTreeSet::is_empty) {
             index.applied_index = Some(applied_index);
-            return Ok((index, keyring));
+            return Ok(CurrentIndex { index, keyring, view });
         }
         let cluster = self.cluster.clone();
         let source = Source {
@@ -315,14 +359,14 @@ impl Registry {
                 None => index.rebuild(&view, &source),
             })?;
             index.applied_index = Some(applied_index);
-            Ok::<_, RegistryError>(index)
+            Ok::<_, RegistryError>((index, view))
         });
         let join_result = timeout_at(deadline, update_task)
             .await
             .map_err(|_| RegistryError::Late)?;
-        let index = join_result.map_err(io::Error::other)??;
+        let (index, view) = join_result.map_err(io::Error::other)??;
         self.indexes.insert(id, shared_index, index.memory_bytes());
-        Ok((index, keyring))
+        Ok(CurrentIndex { index, keyring, view })
     }
 }
 
@@ -386,7 +430,7 @@ impl SecondaryIndex {
         let (layout, id) = (source.layout(), &source.id);
         let (store, kind_prefix) = (layout.store(&id.folder), layout.kind_prefix(id.kind));
         for &secret in written_secrets {
-            self.remove(secret);
+            self.remove(source, secret);
             let name_key = view.secret(&secret)?.and_then(|record| record.place);
             let name_key = name_key.filter(|name_key| {
                 (name_key.namespace, name_key.store) == (SYSTEM_NAMESPACE, store)
@@ -403,7 +447,7 @@ impl SecondaryIndex {
 
     /// A corrupt record is skipped, as in a listing.
     fn insert(&mut self, source: &Source, stored_record: &StoredRecord) {
-        self.remove(stored_record.secret);
+        self.remove(source, stored_record.secret);
         let (Ok(decrypted_record), Some(keys)) = (&stored_record.content, (source.keys_of)(stored_record))
         else {
             return;
@@ -417,18 +461,17 @@ impl SecondaryIndex {
             .iter()
             .filter(|key| !key.starts_with(TEXT_KEY_PREFIX) && *key != Registry::MARK_KEY);
         let keys: Vec<NameHmac> = keys.map(|key| hash(source.layout(), key)).collect();
-        if !source.id.is_by_name && !is_marked && keys.is_empty() && text.is_empty() {
+        if source.id.order == IndexOrder::Keys && !is_marked && keys.is_empty() && text.is_empty() {
             return;
         }
         let (secret, position) = (
             stored_record.secret,
             source.layout().name_hmac(source.id.kind, &decrypted_record.name),
         );
-        if source.id.is_by_name {
-            self.by_name.insert(
-                without_folder(&decrypted_record.name).to_owned(),
-                IndexedName { secret, position },
-            );
+        if let Some(sort_key) = source.id.order.sort_key(&decrypted_record.name) {
+            let mut secrets = self.by_name.get(&sort_key).cloned().unwrap_or_default();
+            secrets.push(secret);
+            self.by_name.insert(sort_key, secrets);
         }
         self.marked.extend(is_marked.then_some((position, secret)));
         for key in &keys {
@@ -445,7 +488,7 @@ impl SecondaryIndex {
         self.records.insert(stored_record.secret, entry);
     }
 
-    fn remove(&mut self, secret: SecretId) {
+    fn remove(&mut self, source: &Source, secret: SecretId) {
         let Some(IndexEntry {
             name,
             name_hmac,
@@ -456,14 +499,15 @@ impl SecondaryIndex {
             return;
         };
         self.text_bytes -= text.len();
-        // A record that was deleted and created again is a new secret, which may already be indexed.
-        if self
-            .by_name
-            .get(without_folder(&name))
-            .is_some_and(|entry| entry.secret == secret)
-        {
-            self.by_name.remove(without_folder(&name));
+        if let Some(sort_key) = source.id.order.sort_key(&name) {
+            let mut secrets = self.by_name.get(&sort_key).cloned().unwrap_or_default();
+            secrets.retain(|other| *other != secret);
+            match secrets.is_empty() {
+                true => self.by_name.remove(&sort_key),
+                false => self.by_name.insert(sort_key, secrets),
+            }
         }
+        // A record that was deleted and created again is a new secret, which may already be indexed.
         if self.marked.get(&name_hmac) == Some(&secret) {
             self.marked.remove(&name_hmac);
         }
@@ -486,8 +530,16 @@ impl SecondaryIndex {
     }
 }
 
-fn without_folder(name: &str) -> &str {
-    name.split_once('/').map_or(name, |(_, name)| name)
+impl IndexOrder {
+    /// A record's key in `by_name`. Case is folded as in a policy's paths.
+    fn sort_key(self, name: &str) -> Option<String> {
+        let (_, name) = name.split_once('/')?;
+        match self {
+            Self::Keys => None,
+            Self::LowercaseName if name.contains(char::is_uppercase) => Some(name.to_lowercase()),
+            Self::Name | Self::LowercaseName => Some(name.to_owned()),
+        }
+    }
 }
 
 /// Keys are hashed, so that a long one takes no more memory.
