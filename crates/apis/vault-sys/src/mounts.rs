@@ -133,7 +133,13 @@ impl MountTable {
                 let located_mount = call.app.mounts.at_path(namespace, &path, deadline).await?;
                 located_mount.into_iter().collect()
             }
-            (Self::Auth, _) => call.app.mounts.auth_mounts(namespace, deadline).await?,
+            (Self::Auth, _) => match query::parameter(call.query(), "types") {
+                Some(types) => {
+                    let is_match = |engine: Engine| types.split(',').any(|name| name == engine.name());
+                    call.app.mounts.of_type(namespace, is_match, deadline).await?
+                }
+                None => call.app.mounts.auth_mounts(namespace, deadline).await?,
+            },
         };
         let mut views = Map::new();
         for located_mount in mounts {

@@ -194,12 +194,8 @@ fn visit_role_pages(
     let mut after: Option<String> = None;
     loop {
         let listing = RoleListing {
-            app,
-            home: &located_mount.namespace.home,
-            accessor: &located_mount.mount.accessor,
             after: after.as_deref(),
-            only: None,
-            holders: None,
+            ..RoleListing::new(app, &located_mount.namespace.home, &located_mount.mount.accessor)
         };
         let page = Handle::current().block_on(list(listing))?;
         after = page.picked.last().map(|role| role.name.clone());

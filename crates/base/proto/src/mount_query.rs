@@ -2,7 +2,7 @@
 //! can have more mounts than were selected, and callers must search it.
 
 use crate::{
-    kinds::EngineKind,
+    kinds::{AuthKind, EngineKind},
     store::Location,
     views::{DEFAULT_ACCESSOR, MountDescription},
 };
@@ -27,9 +27,20 @@ impl MountQuery {
 
     /// The route that lists the auth methods, and the secrets engines of the selected kinds.
     pub fn route_for_kinds(is_selected: fn(EngineKind) -> bool) -> String {
-        let other_kinds = EngineKind::all().filter(|kind| !is_selected(*kind));
+        Self::route_for_types(is_selected, |_| true)
+    }
+
+    /// The route that lists the secrets engines and auth methods of the selected kinds, and mounts of unknown types.
+    pub fn route_for_types(has_engine: fn(EngineKind) -> bool, has_method: fn(AuthKind) -> bool) -> String {
+        let engines = EngineKind::all().map(|kind| (kind.name(), has_engine(kind)));
+        let methods = AuthKind::all().map(|kind| (kind.name(), has_method(kind)));
+        let types = engines.chain(methods);
+        // An engine and a method can have the same name.
+        let other_types = types
+            .clone()
+            .filter(|(name, _)| !types.clone().any(|kind| kind == (*name, true)));
         let query = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(other_kinds.map(|kind| ("without_type", kind.name())))
+            .extend_pairs(other_types.map(|(name, _)| ("without_type", name)))
             .finish();
         format!("{ROUTE}?{query}")
     }

@@ -321,6 +321,26 @@ impl Acl {
             .collect()
     }
 
+    /// Prefixes of the auth mounts that some rule tells from others. One rule decides all paths in all other auth mounts.
+    pub fn named_auth_mounts(&self, namespace: &NamespacePath) -> Vec<String> {
+        const AUTH: &str = "auth/";
+        let (top, mut prefixes) = (full_path(namespace, AUTH), Vec::new());
+        let acls = std::iter::successors(Some(self), |acl| acl.second_acl());
+        for rules in acls.filter_map(Self::rules) {
+            for rules in [rules].into_iter().chain(rules.case_folded_index.as_deref()) {
+                for pattern in rules.name_patterns(&top) {
+                    let path = match pattern {
+                        NamePattern::Prefix("") => continue,
+                        NamePattern::Exact(text) | NamePattern::Prefix(text) => format!("{AUTH}{text}"),
+                        NamePattern::Segments => AUTH.to_owned(),
+                    };
+                    prefixes.push(case_folding::unfolded_mount_prefix(&path).to_owned());
+                }
+            }
+        }
+        prefixes
+    }
+
     /// Paths within a namespace. Apart from case, each path with a capability starts with one of them.
     pub fn rule_prefixes(&self, namespace: &NamespacePath) -> Vec<String> {
         let AclKind::Ruled(rules) = &self.0 else {
@@ -1226,6 +1246,25 @@ mod tests {
         assert_eq!(visited, ["kv-7/"]);
         let folded_mount = "auth/Apps/role/WEB/";
         assert!(acl.has_capability_below(&ROOT, folded_mount) && is_mount_visited(&acl, &ROOT, folded_mount));
+    }
+
+    #[test]
+    fn an_auth_mount_is_named_by_any_rule_that_can_tell_it_from_others() {
+        let all = r#"path "*" { capabilities = ["read"] } path "+/*" { capabilities = ["read"] }"#;
+        for (path, expected) in [
+            ("secret/+/x", &[][..]),
+            ("auth/*", &[]),
+            ("auth/eu/Apps/role/Web", &["auth/eu/"]),
+            ("auth/team-*", &["auth/team-"]),
+            ("auth/+/role/*", &["auth/"]),
+            ("+/Apps/role/web", &["auth/Apps/", "auth/apps/"]),
+        ] {
+            let exception = format!("path {path:?} {{ capabilities = [\"deny\"] }}");
+            let prefixes = acl(&[all])
+                .limited_by(acl(&[all, exception.as_str()]))
+                .named_auth_mounts(&ROOT);
+            assert_eq!(Vec::from_iter(BTreeSet::from_iter(prefixes)), expected, "{path}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Searches by a caller who may read only some people, groups or roles, and the list of aliases, read only their results.
 
 use super::{enable_approle, keys, start, text};
-use conclave_testkit::{TestCluster, requests::metric, vault::Vault};
+use conclave_testkit::{TestCluster, requests::metric, setec::send, vault::Vault};
 use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -212,6 +212,100 @@ async fn unrelated_writes_do_not_cost_a_search_for_holders_rows_in_each_auth_mou
     stream::iter(0..COUNT).for_each_concurrent(8, put).await;
     let rows = search().await;
     assert!(rows < (MOUNT_COUNT * COUNT) as u64, "{rows}");
+}
+
+#[tokio::test]
+async fn searches_for_roles_ask_only_the_auth_mounts_that_matter() {
+    let (cluster, root) = start().await;
+    let add = async |mount: &str, role: &str| {
+        write(&root, &format!("sys/auth/{mount}"), json!({"type": "approle"})).await;
+        write(
+            &root,
+            &format!("auth/{mount}/role/{role}"),
+            json!({"policies": role}),
+        )
+        .await;
+    };
+    for (mount, role) in [("b", "api"), ("a", "api"), ("c", "db"), ("hidden", "app")] {
+        add(mount, role).await;
+    }
+    let policy = r#"path "auth/*" { capabilities = ["read", "list"] }
+        path "auth/hidden/*" { capabilities = ["deny"] }
+        path "sys/auth" { capabilities = ["read"] }"#;
+    root.write_policy("partial", policy).await;
+    let (caller, _) = root.create_token(json!({"policies": ["partial"]})).await;
+    let paths = async |caller: &Vault, query: &str| {
+        let (data, rows) = read(&cluster, caller, &format!("sys/internal/ui/role-mounts?{query}")).await;
+        (Vec::from_iter(column(&data["mounts"], "path")).join(" "), rows)
+    };
+    let search = async || {
+        let mut costs = Vec::new();
+        for (caller, query, expected) in [
+            (&root, "limit=1", "auth/a/"),
+            (&root, "limit=2&after=api+auth/a/role/api", "auth/b/ auth/hidden/"),
+            (
+                &caller,
+                "limit=2&after=api+auth/a/role/api",
+                "auth/b/ auth/c/ auth/hidden/",
+            ),
+            (&root, "search=AP", "auth/a/ auth/b/ auth/hidden/"),
+            (&root, "search=ap&exact=true", ""),
+            (&root, "search=auth/b/role/api&exact=true", "auth/b/"),
+            (&caller, "search=nothing", "auth/hidden/"),
+        ] {
+            let (paths, rows) = paths(caller, query).await;
+            assert_eq!(paths, expected, "{query}");
+            costs.push(rows);
+        }
+        for caller in [&root, &caller] {
+            let (data, rows) = read(&cluster, caller, "sys/internal/ui/policy-holders/db").await;
+            assert_eq!(data["counts"]["role"], 1, "{data}");
+            costs.push(rows);
+        }
+        costs
+    };
+    let baselines = search().await;
+    for number in 0..40 {
+        add(&format!("m{number}"), "web").await;
+    }
+    let costs = search().await;
+    let is_flat = costs
+        .iter()
+        .zip(&baselines)
+        .all(|(rows, baseline)| *rows <= baseline + SLACK_ROWS);
+    assert!(is_flat, "{baselines:?}, then {costs:?}");
+
+    // Without `sys/auth`, a token learns only of the mounts that its policies name.
+    root.write_policy("narrow", r#"path "auth/c/*" { capabilities = ["list"] }"#)
+        .await;
+    let (narrow_caller, _) = root.create_token(json!({"policies": ["narrow"]})).await;
+    assert_eq!(paths(&narrow_caller, "limit=9").await.0, "auth/c/");
+    assert_eq!(paths(&narrow_caller, "search=api").await.0, "");
+    let table = root.get("sys/auth?types=ldap,token").await.expect(200).json()["data"].take();
+    assert!(
+        table.as_object().expect("an object").keys().eq(["token/"]),
+        "{table}"
+    );
+
+    // A deletion during a list does not end it early.
+    for _ in 0..30 {
+        write(&root, "auth/c/role/aa", json!({})).await;
+        let request = root.request("POST", "../conclave/v1/tasks/applications/list");
+        let request = request
+            .header("Content-Type", "application/json")
+            .body(r#"{"limit": 1}"#);
+        let (page, _) = tokio::join!(send(request), root.delete("auth/c/role/aa"));
+        let page = page.expect(200).json();
+        assert!(page["next"].is_string(), "{page}");
+    }
+
+    // The index follows moved and removed mounts, and deleted roles.
+    write(&root, "sys/remount", json!({"from": "auth/a", "to": "auth/z"})).await;
+    assert_eq!(paths(&root, "limit=1").await.0, "auth/b/");
+    root.delete("auth/b/role/api").await.expect(204);
+    assert_eq!(paths(&root, "limit=1").await.0, "auth/z/");
+    root.delete("sys/auth/z").await.expect(204);
+    assert_eq!(paths(&root, "limit=1").await.0, "auth/hidden/");
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ const ROOT_ONLY: [(&str, &str); 7] = [
 ];
 
 /// The other routes that the OpenAPI document of a development Vault lacks.
-const WITHOUT_EQUIVALENT: [&str; 33] = [
+const WITHOUT_EQUIVALENT: [&str; 34] = [
     // They take no token.
     "auth/jwt/oidc/poll",
     "identity/oidc/provider/{}/check",
@@ -88,6 +88,7 @@ const WITHOUT_EQUIVALENT: [&str; 33] = [
     "sys/internal/ui/access-changes",
     "sys/internal/ui/effective-access",
     "sys/internal/ui/policy-holders/{}",
+    "sys/internal/ui/role-mounts",
     "sys/storage/raft/demote",
     "sys/storage/raft/promote",
     "transit/deleted-keys",

@@ -12,6 +12,7 @@ use super::{
 use crate::{Api, TaskError, effective};
 use conclave_proto::{
     kinds::AuthKind,
+    messages::ErrorCode,
     tasks::{
         APP_KEY,
         people::{
@@ -54,7 +55,9 @@ pub fn list_applications(api: Api, request: SearchRequest) -> Running<SearchPage
             request.after.unwrap_or_default(),
         );
         let inquiry = Inquiry::begin(api).await?;
-        let (mounts, mut roles) = (role_mounts(&inquiry).await?, Vec::new());
+        let count = (limit + 1).to_string();
+        let selection = [("search", search.as_str()), ("after", &after), ("limit", &count)];
+        let ((mounts, last_cursor), mut roles) = (role_mounts(&inquiry, &selection).await?, Vec::new());
         let restrictions = ListRestrictions::read(&inquiry.api).await;
         for (index, role_mount) in mounts.iter().enumerate() {
             let matches = role_mount.first_matches(&inquiry, &restrictions, &search, &after, limit + 1);
@@ -65,7 +68,11 @@ pub fn list_applications(api: Api, request: SearchRequest) -> Running<SearchPage
             roles.sort_unstable();
             roles.truncate(limit + 1);
         }
-        let next = (roles.len() > limit).then(|| roles[limit - 1].0.clone());
+        // If a role was deleted in the meantime, the page is short. Other mounts can have the roles after the last cursor.
+        roles.retain(|(cursor, ..)| last_cursor.as_ref().is_none_or(|last| cursor <= last));
+        let next = (roles.len() > limit)
+            .then(|| roles[limit - 1].0.clone())
+            .or(last_cursor);
         roles.truncate(limit);
         let mut items = Vec::new();
         for (_, name, index) in &roles {
@@ -277,22 +284,46 @@ fn list_start(cursor: &str) -> Option<String> {
     Some(start)
 }
 
-async fn role_mounts(inquiry: &Inquiry) -> Result<Vec<RoleMount>, TaskError> {
-    let mounts = inquiry.auth_mounts(inquiry.api.namespace()).await?;
-    let with_directory = |mount: AuthMount| {
+/// At least the auth methods that have one of the selected roles, or whose roles the caller may not all see. If the selection
+/// reached its limit, also the cursor of its last role.
+async fn role_mounts(
+    inquiry: &Inquiry,
+    selection: &[(&str, &str)],
+) -> Result<(Vec<RoleMount>, Option<String>), TaskError> {
+    let namespace = inquiry.api.namespace();
+    let mut data = match inquiry.api.query("sys/internal/ui/role-mounts", selection).await {
+        Err(error) if error.is_denied() || error.code == ErrorCode::InvalidRequest => Value::Null,
+        data => data?.unwrap_or_default(),
+    };
+    let mut mounts: Vec<AuthMount> = Vec::new();
+    if data["sees_all_mounts"] != true {
+        // This also notes that other auth methods are unknown.
+        mounts = inquiry.auth_mounts(namespace).await?;
+        // That route knows nothing of `audit` and `operate`, with which each mount is asked.
+        if inquiry.sees_all_mounts() {
+            data = Value::Null;
+        }
+    }
+    if let Some(selected_mounts) = parse(data["mounts"].take())? {
+        mounts = selected_mounts;
+    }
+    let with_directory = |mut mount: AuthMount| {
+        namespace.clone_into(&mut mount.namespace);
         if AuthKind::parse(&mount.method).is_none() {
             inquiry.note_unknown_kind(&mount.path, &mount.method);
         }
         let directory = Application::directory(&mount.path, &mount.method)?;
         Some(RoleMount { mount, directory })
     };
-    Ok(mounts.into_iter().filter_map(with_directory).collect())
+    let mounts = mounts.into_iter().filter_map(with_directory).collect();
+    Ok((mounts, parse(data["last"].take())?))
 }
 
 /// The one role with this path or name.
 async fn resolve(inquiry: &Inquiry, text: &str) -> Result<(AuthMount, Application), TaskError> {
     let (mut matches, mut denial) = (Vec::new(), None);
-    for role_mount in role_mounts(inquiry).await? {
+    let (mounts, _) = role_mounts(inquiry, &[("search", text), ("exact", "true")]).await?;
+    for role_mount in mounts {
         let name = text
             .strip_prefix(&role_mount.directory)
             .unwrap_or(text)

@@ -330,8 +330,8 @@ pub fn list(api: Api, request: SearchRequest) -> Running<SearchPage<ListedPerson
         }
         let mut mounts = Vec::new();
         if next.is_none() {
-            mounts = inquiry.auth_mounts(inquiry.api.namespace()).await?;
-            mounts.retain(|mount| mount.method == USERPASS && mount.accessor.as_str() >= accessor);
+            mounts = inquiry.userpass_mounts(inquiry.api.namespace()).await?;
+            mounts.retain(|mount| mount.accessor.as_str() >= accessor);
             mounts.sort_by(|mount, other| mount.accessor.cmp(&other.accessor));
         }
         for mount in &mounts {
@@ -480,11 +480,8 @@ pub(super) async fn load(inquiry: &Inquiry, id: &str) -> Result<Option<Account>,
         let entity = api.read(&format!("identity/entity/id/{id}")).await?;
         return entity.map(Account::of_entity).transpose();
     };
-    let mounts = inquiry.auth_mounts(api.namespace()).await?;
-    match mounts
-        .iter()
-        .find(|mount| mount.method == USERPASS && mount.accessor == accessor)
-    {
+    let mounts = inquiry.userpass_mounts(api.namespace()).await?;
+    match mounts.iter().find(|mount| mount.accessor == accessor) {
         Some(mount) if is_record_name(name) => load_user(api, mount, &name.to_lowercase()).await,
         _ => Ok(None),
     }
@@ -597,9 +594,7 @@ pub(super) async fn with_names(
         .map(|name| name.to_lowercase())
         .collect();
     user_names.retain(|name| is_record_name(name));
-    let mut mounts = inquiry.auth_mounts(api.namespace()).await?;
-    mounts.retain(|mount| mount.method == USERPASS);
-    for mount in &mounts {
+    for mount in &inquiry.userpass_mounts(api.namespace()).await? {
         for name in &user_names {
             let user = Person::of_user(&mount.path, &mount.accessor, name);
             if !known_ids.contains(&user.id) {

@@ -2,6 +2,7 @@
 
 use crate::{Api, TaskError, api::typed};
 use conclave_proto::{
+    kinds::AuthKind,
     mount_query::MountQuery,
     views::{CallerDescription, MountDescription, MountList, NamespaceList},
 };
@@ -10,7 +11,7 @@ use conclave_vault_client::{
     objects::{Mount, MountTable},
 };
 use jiff::Timestamp;
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::sync::{
     Mutex, MutexGuard, PoisonError,
@@ -29,11 +30,13 @@ pub(super) struct Inquiry {
 }
 
 /// An auth method.
-#[derive(Clone)]
+#[derive(Clone, Deserialize)]
 pub(super) struct AuthMount {
+    #[serde(default)]
     pub namespace: String,
     /// Such as `auth/userpass/`.
     pub path: String,
+    #[serde(rename = "type")]
     pub method: String,
     pub accessor: String,
 }
@@ -134,14 +137,37 @@ impl Inquiry {
 
     /// The auth methods of a namespace that the caller can see, by path.
     pub(super) async fn auth_mounts(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
-        let mut mounts = self.auth_mounts_below(namespace).await?;
+        self.auth_mounts_by(namespace, MountQuery::AUTH_METHODS_ROUTE, &[])
+            .await
+    }
+
+    /// Like [`Self::auth_mounts`], for only the userpass methods.
+    pub(super) async fn userpass_mounts(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
+        let route = MountQuery::route_for_types(|_| false, |kind| kind == AuthKind::Userpass);
+        let mut mounts = self
+            .auth_mounts_by(namespace, &route, &[("types", AuthKind::Userpass.name())])
+            .await?;
+        mounts.retain(|mount| AuthKind::parse(&mount.method) == Some(AuthKind::Userpass));
+        Ok(mounts)
+    }
+
+    /// `route` is the native one, and `filter` the same selection for `sys/auth`.
+    async fn auth_mounts_by(
+        &self,
+        namespace: &str,
+        route: &str,
+        filter: &[(&str, &str)],
+    ) -> Result<Vec<AuthMount>, TaskError> {
+        let mut mounts = self.list_auth_mounts(namespace, route).await?;
         mounts.retain(|mount| mount.namespace == namespace);
         if !self.sees_all_mounts() {
-            let table = self
-                .api
-                .in_namespace(namespace)
-                .read_as::<MountTable>("sys/auth")
-                .await;
+            let api = self.api.in_namespace(namespace);
+            let table = match api.query("sys/auth", filter).await {
+                // The caller's policy may allow the read only without parameters.
+                Err(error) if error.is_denied() && !filter.is_empty() => api.read("sys/auth").await,
+                table => table,
+            };
+            let table = table.and_then(|data| data.map(parse::<MountTable>).transpose());
             if let Some(Some(table)) = self.tolerate("Auth methods that you cannot use", table)? {
                 let to_mount = |(path, mount): (String, Mount)| AuthMount {
                     namespace: namespace.to_owned(),
@@ -157,23 +183,27 @@ impl Inquiry {
 
     /// The auth methods at or below a namespace in which the caller has a permission; with `audit` or `operate`, all.
     pub(super) async fn auth_mounts_below(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
+        self.list_auth_mounts(namespace, MountQuery::AUTH_METHODS_ROUTE)
+            .await
+    }
+
+    async fn list_auth_mounts(&self, namespace: &str, route: &str) -> Result<Vec<AuthMount>, TaskError> {
         let to_mount = |mount: MountDescription| AuthMount {
             namespace: mount.namespace,
             path: mount.path,
             method: mount.kind,
             accessor: mount.accessor,
         };
-        let mounts = self
-            .list_mounts(namespace, MountQuery::AUTH_METHODS_ROUTE)
-            .await?;
+        let mounts = self.list_mounts(namespace, route).await?;
         Ok(mounts.into_iter().map(to_mount).collect())
     }
 
-    /// Like [`Self::auth_mounts_below`], with the secrets engines that may issue certificates or credentials.
+    /// Like [`Self::auth_mounts_below`], for the secrets engines that may issue certificates or credentials.
     pub(super) async fn mounts_below(&self, namespace: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let route = MountQuery::route_for_kinds(|kind| {
-            kind.traits().issues_certificates || kind.traits().has_external_effects
-        });
+        let route = MountQuery::route_for_types(
+            |kind| kind.traits().issues_certificates || kind.traits().has_external_effects,
+            |_| false,
+        );
         self.list_mounts(namespace, &route).await
     }
 

@@ -10,9 +10,10 @@ use super::{
 use conclave_proto::tasks::effective::{
     AccessChange, AccessChanges, AccessHolder, ChangeQuery, GroupChange, NewAlias, RoleQuery,
 };
-use conclave_proto::tasks::people::Application;
+use conclave_proto::{kinds::AuthKind, tasks::people::Application};
 use conclave_service::mounts::LocatedMount;
 use conclave_vault::{
+    logins::role_mounts::mounts_with_policy,
     paths::normalize_policy_name,
     policies::visibility::{self, may},
 };
@@ -67,17 +68,14 @@ pub(super) async fn evaluate(
             affected
                 .entity_ids
                 .extend(evaluator.entity_ids(SharedKey::Policy(&name)).await?);
-            let groups = evaluator
-                .groups
-                .all()
-                .filter(|group| group.policies.contains(&name));
+            let groups = evaluator.groups.with_policy(&name).iter();
             affected
                 .pending_groups
                 .extend(groups.map(|group| Group::clone(group)));
         }
-        // Roles have no index by policy, so the new policy of a team or application is not searched for.
+        // No role has the new policy of a team or application yet.
         if has_new_rules && (exists || (query.group.is_none() && query.role.is_none())) {
-            for mount in evaluator.auth_mounts.clone() {
+            for mount in mounts_with_policy(evaluator.call, &name, true).boxed().await? {
                 let outcome = affected.add_roles(evaluator, &mount, &name).boxed().await;
                 evaluator.tolerate("Which users and roles have the policy directly", outcome);
             }
@@ -323,14 +321,21 @@ impl Affected {
         const DENIED: &str = "you may not list and read them all";
         evaluator.check_time().await?;
         let (kind, directory) = visibility::role_directory(mount);
-        require(may(evaluator.call, Operation::List, &directory), DENIED)?;
-        let roles = visibility::login_policies(evaluator.call, mount, None).await?;
+        // Mappings have several directories, which are checked for each.
+        let has_mappings = AuthKind::parse(mount.mount.engine.name()).is_some_and(AuthKind::has_mappings);
+        require(
+            has_mappings || may(evaluator.call, Operation::List, &directory),
+            DENIED,
+        )?;
+        let roles = visibility::logins_with_policy(evaluator.call, mount, policy).await?;
         let is_for_applications = Application::directory(&mount.path, mount.mount.engine.name()).is_some();
-        for (name, policies) in roles.ok_or_else(|| Unknown(TOO_MANY.to_owned()))? {
-            let policies = policies.ok_or_else(|| Unknown(DENIED.to_owned()))?;
-            if policies.iter().all(|other| other != policy) {
+        let roles = roles.ok_or_else(|| Unknown(TOO_MANY.to_owned()))?;
+        let are_all_readable = roles.values().all(Option::is_some);
+        for (name, policies) in roles {
+            let Some(policies) = policies.filter(|policies| policies.iter().any(|other| other == policy))
+            else {
                 continue;
-            }
+            };
             require(self.holders.len() < HOLDERS_MAX, TOO_MANY)?;
             let alias = EntityKey::Alias {
                 mount_accessor: &mount.mount.accessor,
@@ -354,7 +359,7 @@ impl Affected {
             };
             self.holders.push((holder, [logins.clone(), logins]));
         }
-        Ok(())
+        require(are_all_readable, DENIED)
     }
 
     async fn add_entity(

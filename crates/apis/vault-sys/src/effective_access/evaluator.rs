@@ -8,7 +8,7 @@ use conclave_proto::{
     tasks::{effective::RoleQuery, people::Application},
 };
 use conclave_service::{
-    mounts::{Engine, LocatedMount, Namespace},
+    mounts::{Engine, LocatedMount, MountMap, Namespace},
     operations::OperationError,
 };
 use conclave_vault::{
@@ -55,7 +55,8 @@ pub(super) struct Evaluator<'a> {
     /// The namespace and its descendants, in path order.
     namespaces: Vec<Namespace>,
     pub(super) unknown: BTreeSet<String>,
-    pub(super) auth_mounts: Vec<Arc<LocatedMount>>,
+    /// By accessor.
+    mounts: Arc<MountMap>,
     /// By accessor, and by name if only one user or role was read.
     login_policies: BTreeMap<(String, Option<String>), Option<LoginPolicies>>,
     now_ms: u64,
@@ -128,7 +129,7 @@ impl<'a> Evaluator<'a> {
             .registry()
             .records(&namespace.home, deadline)
             .await?;
-        let auth_mounts = app.mounts.auth_mounts(namespace, deadline).await?;
+        let mounts = app.mounts.by_accessor(namespace, deadline).await?;
         let mut namespaces = app.mounts.namespaces(namespace, deadline).await?;
         namespaces.insert(0, namespace.clone());
         let people = People::of(app, namespace).await?;
@@ -139,7 +140,7 @@ impl<'a> Evaluator<'a> {
             people,
             namespaces,
             unknown: BTreeSet::new(),
-            auth_mounts,
+            mounts,
             login_policies: BTreeMap::new(),
             now_ms: stored::expiry_clock_ms(app),
             ends_at: Instant::now() + TIME_MAX,
@@ -220,9 +221,9 @@ impl<'a> Evaluator<'a> {
     /// Such as `auth/oidc//payments`.
     pub(super) fn provider_group_name(&self, alias: &GroupAlias) -> String {
         let mount = self
-            .auth_mounts
-            .iter()
-            .find(|mount| mount.mount.accessor == alias.mount_accessor);
+            .mounts
+            .get(&alias.mount_accessor)
+            .filter(|mount| mount.path.starts_with("auth/"));
         mount.map_or_else(
             || alias.name.clone(),
             |mount| printed_name::with_mount(&mount.path, &alias.name),
@@ -262,9 +263,9 @@ impl<'a> Evaluator<'a> {
         let mut policy_sets = BTreeSet::new();
         for (alias, login) in entity.aliases.iter().zip(self.people.describe(entity).logins) {
             let mount = self
-                .auth_mounts
-                .iter()
-                .find(|mount| mount.mount.accessor == login.accessor);
+                .mounts
+                .get(&login.accessor)
+                .filter(|mount| mount.path.starts_with("auth/"));
             let (Some(mount), Some(kind)) = (mount, AuthKind::parse(&login.method)) else {
                 continue;
             };
@@ -341,7 +342,13 @@ impl<'a> Evaluator<'a> {
     async fn role_entities(&self, role: &RoleQuery) -> Result<Vec<Arc<Entity>>, Unknown> {
         let call = self.call;
         require(may_list_identities(call, "entity"), "you may not list entities")?;
-        let location = self.auth_mounts.iter().find_map(|mount| {
+        let (namespace, paths) = (&call.address.namespace, vec![role.path.clone()]);
+        let mounts = call
+            .app
+            .mounts
+            .overlapping(namespace, paths, call.deadline())
+            .await?;
+        let location = mounts.iter().find_map(|mount| {
             let directory = Application::directory(&mount.path, mount.mount.engine.name())?;
             Some((&mount.mount, role.path.strip_prefix(&directory)?))
         });

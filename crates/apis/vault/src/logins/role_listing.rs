@@ -1,9 +1,9 @@
 //! Lists the users or roles of an auth mount with their policies and limits, for the `access` report.
 
-use super::{TokenParameters, issue::policies};
+use super::{TokenParameters, issue::policies, role_mounts::RoleSelection};
 use crate::policies::unreadable::RoleVisibility;
 use conclave_api::AppState;
-use conclave_catalog::registry::{Page, Record, RegistryError};
+use conclave_catalog::registry::{FolderSet, Page, Record, RegistryError};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use futures::future::BoxFuture;
@@ -26,6 +26,14 @@ pub struct RoleListing<'a> {
     /// The stored name of the only user or role to list. A method with mappings ignores it.
     pub(crate) only: Option<&'a str>,
     pub(crate) holders: Option<HolderFilter<'a>>,
+    /// Searches all mounts of the type instead. The results have only a name, which starts with the accessor and a slash.
+    pub(crate) all_mounts: Option<MountSearch<'a>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct MountSearch<'a> {
+    pub(super) folders: &'a FolderSet,
+    pub(super) selection: RoleSelection<'a>,
 }
 
 /// Selects the users, roles or mappings that may give a policy, from an index. If the caller may not read them all, the first page also
@@ -161,10 +169,35 @@ pub type MappingKind<R> = (&'static str, fn(&R) -> Vec<String>);
 
 type Describe<R> = Arc<dyn Fn(Arc<R>) -> RolePolicies + Send + Sync>;
 
+/// For an index. That outlives the mount's configuration, so its keys must not depend on it.
+fn describe_mapping<R: Record>(mapped: fn(&R) -> Vec<String>) -> Describe<R> {
+    Arc::new(move |record| {
+        RolePolicies::mapped(
+            ("", ""),
+            String::new(),
+            &mapped(&record),
+            &TokenParameters::default(),
+        )
+    })
+}
+
 /// Yields one page of users or roles.
 pub type RolesFuture<'a> = BoxFuture<'a, Result<Page<RolePolicies>, OperationError>>;
 
 impl<'a> RoleListing<'a> {
+    /// The first page of all of a mount's users or roles.
+    pub(crate) fn new(app: &'a AppState, home: &'a NamespacePath, accessor: &'a str) -> Self {
+        Self {
+            app,
+            home,
+            accessor,
+            after: None,
+            only: None,
+            holders: None,
+            all_mounts: None,
+        }
+    }
+
     /// Lists records of type `R`, whose logins get the policies of these token parameters.
     pub fn with_parameters<R: Record>(self, parameters: fn(&R) -> &TokenParameters) -> RolesFuture<'a> {
         self.with_login_networks(parameters, |_| &[])
@@ -191,6 +224,22 @@ impl<'a> RoleListing<'a> {
         groups: MappingKind<G>,
     ) -> RolesFuture<'a> {
         Box::pin(async move {
+            if let Some(search) = self.all_mounts {
+                let describe_config: Describe<C> =
+                    Arc::new(move |config| RolePolicies::of_login(parameters(&config), &[]));
+                let mut page = self.search_mounts(search, describe_config).await?;
+                page.picked.extend(
+                    self.search_mounts(search, describe_mapping(users.1))
+                        .await?
+                        .picked,
+                );
+                page.picked.extend(
+                    self.search_mounts(search, describe_mapping(groups.1))
+                        .await?
+                        .picked,
+                );
+                return Ok(page);
+            }
             let (registry, name) = (
                 self.app.operations.registry(),
                 format!("{}/config", self.accessor),
@@ -238,15 +287,7 @@ impl<'a> RoleListing<'a> {
             ))
         };
         if let Some(filter) = filter {
-            // The index outlives the configuration, so its keys must not depend on it.
-            let describe: Describe<R> = Arc::new(move |record| {
-                RolePolicies::mapped(
-                    (kind, ""),
-                    String::new(),
-                    &mapped(&record),
-                    &TokenParameters::default(),
-                )
-            });
+            let describe = describe_mapping(mapped);
             let names = self.holder_names(filter, Some(directory), &describe).await?;
             return Ok(self.read_page(names, usize::MAX, pick).await?.picked);
         }
@@ -273,6 +314,9 @@ impl<'a> RoleListing<'a> {
         };
         Box::pin(async move {
             let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+            if let Some(search) = self.all_mounts {
+                return Ok(self.search_mounts(search, describe).await?);
+            }
             let selected_names = match (self.only, self.holders) {
                 (Some(name), _) => Some(vec![format!("{}/{name}", self.accessor)]),
                 (None, Some(filter)) => Some(self.holder_names(filter, None, &describe).await?),
@@ -291,6 +335,48 @@ impl<'a> RoleListing<'a> {
                 deadline,
             );
             page.await.map_err(OperationError::from)
+        })
+    }
+
+    async fn search_mounts<R: Record>(
+        self,
+        MountSearch { folders, selection }: MountSearch<'a>,
+        describe: Describe<R>,
+    ) -> Result<Page<RolePolicies>, RegistryError> {
+        let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+        let names = match selection {
+            RoleSelection::Policy(policy) => {
+                let (key, keys_of) = (policy_key(policy), move |role: Arc<R>| {
+                    describe(role).index_keys()
+                });
+                registry
+                    .names_in_folders_with_keys(self.home, folders, keys_of, &[&key, SELECTOR_KEY], deadline)
+                    .await?
+            }
+            RoleSelection::Names {
+                prefix,
+                after,
+                limit,
+                is_match,
+            } => {
+                let names = registry.labelled_names::<R>(self.home, folders, deadline).await?;
+                let entries = names.entries().range("", prefix.max(after), None);
+                let entries = entries.take_while(|(cursor, _)| cursor.starts_with(prefix));
+                let matches = entries.filter_map(|(cursor, secrets)| {
+                    let (record_name, (name, path)) = (names.name(secrets.first()?), cursor.split_once(' ')?);
+                    let (accessor, _) = record_name.split_once('/')?;
+                    (cursor > after && is_match(accessor, name, path)).then(|| record_name.to_owned())
+                });
+                matches.take(limit).collect()
+            }
+        };
+        let to_role = |name| RolePolicies {
+            name,
+            ..RolePolicies::new(Vec::new(), &TokenParameters::default())
+        };
+        Ok(Page {
+            picked: names.into_iter().map(to_role).collect(),
+            has_more: false,
         })
     }
 

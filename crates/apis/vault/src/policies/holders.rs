@@ -13,7 +13,7 @@ use crate::{
     envelope,
     errors::VaultError,
     identity::holders as identity,
-    logins::{HolderFilter, RoleListing},
+    logins::{HolderFilter, RoleListing, role_mounts::mounts_with_policy},
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
     search,
@@ -93,12 +93,26 @@ impl HolderSearch<'_> {
         if !sees_all_mounts {
             self.add_unknown("role", None, "you may not read sys/auth");
         }
-        for located_mount in call
-            .app
-            .mounts
-            .auth_mounts(&call.address.namespace, call.deadline())
-            .await?
-        {
+        let mounts = match self.has_use_limit() {
+            true => None,
+            false => timeout_at(
+                self.ends_at,
+                mounts_with_policy(call, &self.policy, sees_all_mounts),
+            )
+            .await
+            .ok(),
+        };
+        let mounts = match mounts {
+            Some(Ok(mounts)) => mounts,
+            // Each mount then says why its holders are unknown.
+            _ => {
+                call.app
+                    .mounts
+                    .auth_mounts(&call.address.namespace, call.deadline())
+                    .await?
+            }
+        };
+        for located_mount in mounts {
             if sees_all_mounts || call.bearer.has_capability_below(&located_mount.path) {
                 self.search_roles(&located_mount).await?;
             }
@@ -132,15 +146,12 @@ impl HolderSearch<'_> {
         let mut after: Option<String> = None;
         loop {
             let listing = RoleListing {
-                app: &call.app,
-                home: call.namespace_path(),
-                accessor: &located_mount.mount.accessor,
                 after: after.as_deref(),
-                only: None,
                 holders: Some(HolderFilter {
                     policy: &policy,
                     visibility,
                 }),
+                ..RoleListing::new(&call.app, call.namespace_path(), &located_mount.mount.accessor)
             };
             // A node's first search builds the index, which continues after the time is up.
             let Ok(page) = timeout_at(self.ends_at, list(listing)).await else {

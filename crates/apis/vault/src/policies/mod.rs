@@ -66,6 +66,7 @@ pub fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .fields(&write_request::FIELDS),
         ),
         holders::route(),
+        crate::logins::role_mounts::route(),
         ("/sys/policy", legacy_list()),
         ("/sys/policy/", legacy_list()),
         (

@@ -1,6 +1,11 @@
 //! What a caller could read at the records' own routes. The routes that any token may use show no more than that.
 
-use crate::{call::Call, logins::RoleListing, search};
+use super::unreadable::RoleVisibility;
+use crate::{
+    call::Call,
+    logins::{HolderFilter, RoleListing},
+    search,
+};
 use conclave_proto::kinds::{AuthKind, LoginGrants};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
 use conclave_vault_policy::{NameRanges, Operation};
@@ -56,30 +61,55 @@ pub fn login_policies<'a>(
     located_mount: &'a LocatedMount,
     only: Option<&'a str>,
 ) -> BoxFuture<'a, Result<Option<LoginPolicies>, OperationError>> {
+    list_login_policies(call, located_mount, only, None)
+}
+
+/// Like [`login_policies`], but it may omit those without `policy`, except one that the caller may not read.
+pub fn logins_with_policy<'a>(
+    call: &'a Call,
+    located_mount: &'a LocatedMount,
+    policy: &'a str,
+) -> BoxFuture<'a, Result<Option<LoginPolicies>, OperationError>> {
+    list_login_policies(call, located_mount, None, Some(policy))
+}
+
+fn list_login_policies<'a>(
+    call: &'a Call,
+    located_mount: &'a LocatedMount,
+    only: Option<&'a str>,
+    policy: Option<&'a str>,
+) -> BoxFuture<'a, Result<Option<LoginPolicies>, OperationError>> {
     async move {
         let method = call.address.backends.for_engine(located_mount.mount.engine).auth;
         let Some(list) = method.and_then(|method| method.roles) else {
             return Ok(None);
         };
         let (_, directory) = role_directory(located_mount);
+        let visibility = RoleVisibility {
+            call,
+            mount: &located_mount.path,
+            role_directory: &directory,
+        };
         let (mut roles, mut after) = (LoginPolicies::new(), None::<String>);
         while roles.len() < ROLES_MAX {
             let listing = RoleListing {
-                app: &call.app,
-                home: call.namespace_path(),
-                accessor: &located_mount.mount.accessor,
                 after: after.as_deref(),
                 only,
-                holders: None,
+                holders: policy.map(|policy| HolderFilter { policy, visibility }),
+                ..RoleListing::new(&call.app, call.namespace_path(), &located_mount.mount.accessor)
             };
             let page = list(listing).await?;
             after = page.picked.last().map(|role| role.name.clone());
             for role in page.picked {
-                let path = match &role.mapping {
-                    Some(mapping) => format!("{}{}", located_mount.path, mapping.path),
-                    None => format!("{directory}{}", role.name),
+                let is_readable = match &role.mapping {
+                    Some(mapping) if policy.is_none() => may(
+                        call,
+                        Operation::Read,
+                        &format!("{}{}", located_mount.path, mapping.path),
+                    ),
+                    _ => visibility.may_read(&role),
                 };
-                let policies = may(call, Operation::Read, &path).then_some(role.policies);
+                let policies = is_readable.then_some(role.policies);
                 roles.insert(role.name.to_lowercase(), policies);
             }
             if !page.has_more {

@@ -4,16 +4,22 @@ use conclave_client::{
     Client, ClientError, KeyedClient,
     views::{MountDescription, MountList, NamespaceRequest},
 };
-use conclave_proto::{kinds::EngineKind, mount_query::MountQuery};
+use conclave_proto::{
+    kinds::{AuthKind, EngineKind},
+    mount_query::MountQuery,
+};
 
 /// Lists at least the selected mounts that the caller can see, in the order of [`Client::mounts`].
 pub async fn list_mounts(client: &Client, query: &MountQuery) -> Result<Vec<MountDescription>, ClientError> {
     list(client, &query.route(), None).await
 }
 
-/// Lists at least the auth methods that the caller can see, in all namespaces.
-pub async fn auth_mounts(client: &Client) -> Result<Vec<MountDescription>, ClientError> {
-    list(client, MountQuery::AUTH_METHODS_ROUTE, None).await
+/// Lists at least the auth methods of the selected kinds that the caller can see, in all namespaces.
+pub async fn auth_mounts(
+    client: &Client,
+    is_selected: fn(AuthKind) -> bool,
+) -> Result<Vec<MountDescription>, ClientError> {
+    list(client, &MountQuery::route_for_types(|_| false, is_selected), None).await
 }
 
 /// Lists at least the secrets engines of the selected kinds that the caller can see, at or below a namespace.

@@ -121,8 +121,17 @@ fn has_provider_users(kind: &str) -> bool {
 /// Names the auth methods of a namespace whose groups never expire.
 async fn check_group_ages(session: &VaultSession, namespace: &str) -> Vec<Finding> {
     let child = Some(namespace).filter(|path| !path.is_empty());
+    let types = Vec::from_iter(
+        AuthKind::all()
+            .map(AuthKind::name)
+            .filter(|kind| has_provider_users(kind)),
+    );
     let table = match session
-        .find::<Value>(VaultRequest::read("sys/auth").in_child_namespace(child))
+        .find::<Value>(
+            VaultRequest::read("sys/auth")
+                .query("types", &types.join(","))
+                .in_child_namespace(child),
+        )
         .await
     {
         Ok(table) => table.unwrap_or_default(),
@@ -153,9 +162,11 @@ async fn list_mounts<'a>(
     facts: &'a ClusterFacts,
     report: &mut Report,
 ) -> Option<(&'a Client, Vec<MountDescription>)> {
+    let is_selected =
+        |kind: AuthKind| kind == AuthKind::Token || has_check(kind) || kind.traits().has_provider_users;
     let mut failure = None;
     for node in facts.unsealed() {
-        match auth_mounts(&node.client).await {
+        match auth_mounts(&node.client, is_selected).await {
             Ok(mounts) => return Some((&node.client, mounts)),
             Err(error) if error.needs_newer_node() => {}
             Err(error) => failure = Some(error),

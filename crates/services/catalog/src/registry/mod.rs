@@ -47,7 +47,7 @@ pub use lookup::{Page, RecordLookup};
 pub use offline::stored_records;
 pub use record::{CorruptRecordError, Record};
 pub use records::Records;
-pub use secondary_index::{IndexedRecord, SortedNames};
+pub use secondary_index::{FolderSet, IndexedRecord, SortedNames};
 
 use conclave_cluster::{model::SecretId, node::Cluster, state::StateView};
 use conclave_seal::{Keyring, SealedReason, Sealer};

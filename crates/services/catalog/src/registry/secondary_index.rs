@@ -15,6 +15,7 @@ use conclave_cluster::{
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
 use conclave_types::{cache::BoundedCache, name::NamespacePath, path_map::PathMap};
 use std::{
+    any::Any,
     collections::{BTreeMap, BTreeSet},
     io,
     ops::Bound,
@@ -54,6 +55,19 @@ enum IndexOrder {
     Keys,
     Name,
     LowercaseName,
+    /// By the name, a space, the folder's label and the name again.
+    Label,
+}
+
+/// Several folders that share one index.
+#[derive(Clone)]
+pub struct FolderSet {
+    /// Tells it from the other sets of a namespace.
+    pub name: &'static str,
+    /// `labels` is called again only if this is another allocation.
+    pub version: Arc<dyn Any + Send + Sync>,
+    /// Returns the folders, each with its label.
+    pub labels: Arc<dyn Fn() -> BTreeMap<String, String> + Send + Sync>,
 }
 
 /// A locked index, and the state that it describes.
@@ -66,6 +80,23 @@ struct CurrentIndex {
 /// Returns a record's keys, or `None` if it is corrupt.
 type KeysOf = Box<dyn Fn(&StoredRecord) -> Option<Vec<String>> + Send + Sync>;
 
+fn erase_type<R: Record>(keys_of: impl Fn(Arc<R>) -> Vec<String> + Send + Sync + 'static) -> KeysOf {
+    Box::new(move |stored_record| stored_record.record::<R>().ok().map(&keys_of))
+}
+
+impl IndexId {
+    fn of_set<R: Record>(namespace: &NamespacePath, folders: &FolderSet, order: IndexOrder) -> Self {
+        const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
+        Self {
+            namespace: namespace.clone(),
+            kind: R::KIND,
+            // No folder has a slash.
+            folder: format!("/{}", folders.name),
+            order,
+        }
+    }
+}
+
 /// Estimated memory for all indexes.
 pub(super) const BYTES_MAX: usize = 512 << 20;
 /// Estimated memory for one key of one record, and for a record without its keys.
@@ -75,7 +106,7 @@ const TEXT_KEY_PREFIX: &str = "text/";
 /// Decrypting a record costs about as much as checking this many written secrets.
 const WRITES_PER_RECORD: usize = 4;
 
-/// The index of one kind in one folder.
+/// The index of one kind in one folder, or in a set of them.
 #[derive(Default)]
 pub(super) struct SecondaryIndex {
     /// The Raft index as of which it is complete. `None` until it is built.
@@ -86,6 +117,10 @@ pub(super) struct SecondaryIndex {
     by_name: PathMap<Vec<SecretId>>,
     /// The records with [`Registry::MARK_KEY`], in the order of [`Registry::page`].
     marked: BTreeMap<NameHmac, SecretId>,
+    /// The folders that it covers, their stores, and the version of their set.
+    labels: BTreeMap<String, String>,
+    stores: BTreeSet<NameHmac>,
+    folders_version: Option<Arc<dyn Any + Send + Sync>>,
     /// How many records the last rebuild read, including those without a key.
     rebuilt_count: usize,
     key_count: usize,
@@ -245,6 +280,43 @@ impl Registry {
         Ok(SortedNames(current_index.index))
     }
 
+    /// The names of the records in several folders that have one of `keys`. Every call for a kind must have the same `keys_of`.
+    pub async fn names_in_folders_with_keys<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folders: &FolderSet,
+        keys_of: impl Fn(Arc<R>) -> Vec<String> + Send + Sync + 'static,
+        keys: &[&str],
+        deadline: Instant,
+    ) -> Result<Vec<String>, RegistryError> {
+        let id = IndexId::of_set::<R>(namespace, folders, IndexOrder::Keys);
+        let CurrentIndex { index, keyring, .. } = self
+            .current_index(id, Some(folders), erase_type(keys_of), deadline)
+            .await?;
+        let layout = Layout::of::<R>(&keyring, namespace);
+        let secrets = keys.iter().filter_map(|key| index.by_key.get(&hash(layout, key)));
+        Ok(secrets
+            .flatten()
+            .map(|secret| index.records[secret].name.clone())
+            .collect())
+    }
+
+    /// The records in several folders. An entry's key is its name, a space, its folder's label and its name again.
+    pub async fn labelled_names<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        folders: &FolderSet,
+        deadline: Instant,
+    ) -> Result<SortedNames, RegistryError> {
+        let id = IndexId::of_set::<R>(namespace, folders, IndexOrder::Label);
+        let keys_of = erase_type(|_: Arc<R>| Vec::new());
+        Ok(SortedNames(
+            self.current_index(id, Some(folders), keys_of, deadline)
+                .await?
+                .index,
+        ))
+    }
+
     async fn index_by_key<R: Record>(
         &self,
         namespace: &NamespacePath,
@@ -259,8 +331,7 @@ impl Registry {
             folder: folder.to_owned(),
             order: IndexOrder::Keys,
         };
-        let keys_of: KeysOf = Box::new(move |stored_record| stored_record.record::<R>().ok().map(&keys_of));
-        self.current_index(id, keys_of, deadline).await
+        self.current_index(id, None, erase_type(keys_of), deadline).await
     }
 
     /// Up to `limit` names in a folder that follow `after` in byte order, in this node's applied state. Both they and
@@ -315,14 +386,15 @@ impl Registry {
             folder: folder.to_owned(),
             order,
         };
-        let keys_of: KeysOf = Box::new(|stored_record| stored_record.record::<R>().is_ok().then(Vec::new));
-        self.current_index(id, keys_of, deadline).await
+        self.current_index(id, None, erase_type(|_: Arc<R>| Vec::new()), deadline)
+            .await
     }
 
     /// Locks an index and brings it up to this node's applied state.
     async fn current_index(
         &self,
         id: IndexId,
+        folders: Option<&FolderSet>,
         keys_of: KeysOf,
         deadline: Instant,
     ) -> Result<CurrentIndex, RegistryError> {
@@ -337,26 +409,28 @@ impl Registry {
         }
         let keyring = self.sealer.keyring_as_of(applied_index, deadline).await?;
         // Most folders are small, and are read again faster than a busy cluster's writes.
-        let writes_max = index.records.len().max(index.rebuilt_count) * WRITES_PER_RECORD;
+        let writes_max =
+            (index.records.len().max(index.rebuilt_count) + index.labels.len()) * WRITES_PER_RECORD;
         let written_secrets = index
             .applied_index
             .and_then(|since| self.recent_writes.since(&self.cluster, since))
             .filter(|secrets| secrets.len() <= writes_max);
-        if written_secrets.as_ref().is_some_and(BTreeSet::is_empty) {
+        if written_secrets.as_ref().is_some_and(BTreeSet::is_empty) && index.has_folders(folders) {
             index.applied_index = Some(applied_index);
             return Ok(CurrentIndex { index, keyring, view });
         }
         let cluster = self.cluster.clone();
         let source = Source {
             id: id.clone(),
+            folders: folders.cloned(),
             keyring: keyring.clone(),
             keys_of,
         };
         // The task finishes even after a timeout, so that a retry finds the index built.
         let update_task = tokio::task::spawn_blocking(move || {
-            cluster.read("records", |_| match &written_secrets {
-                Some(secrets) => index.update(&view, &source, secrets),
-                None => index.rebuild(&view, &source),
+            index.applied_index = None;
+            cluster.read("records", |_| {
+                index.refresh(&view, &source, written_secrets.as_ref())
             })?;
             index.applied_index = Some(applied_index);
             Ok::<_, RegistryError>((index, view))
@@ -373,6 +447,8 @@ impl Registry {
 /// What an index needs to read its records.
 struct Source {
     id: IndexId,
+    /// Replaces the ID's folder.
+    folders: Option<FolderSet>,
     keyring: Arc<Keyring>,
     keys_of: KeysOf,
 }
@@ -403,12 +479,45 @@ impl SecondaryIndex {
         values.into_iter().map(|(_, value)| value).collect()
     }
 
-    fn rebuild(&mut self, view: &StateView, source: &Source) -> io::Result<()> {
-        let (layout, id) = (source.layout(), &source.id);
-        *self = Self::default();
+    fn has_folders(&self, folders: Option<&FolderSet>) -> bool {
+        let version = self.folders_version.as_ref();
+        folders.is_none_or(|folders| version.is_some_and(|version| Arc::ptr_eq(version, &folders.version)))
+    }
+
+    /// It reads everything again if the written secrets are unknown, or a folder has lost its label.
+    fn refresh(
+        &mut self,
+        view: &StateView,
+        source: &Source,
+        written_secrets: Option<&BTreeSet<SecretId>>,
+    ) -> io::Result<()> {
+        if let Some(secrets) = written_secrets.filter(|_| self.has_folders(source.folders.as_ref())) {
+            return self.update(view, source, secrets);
+        }
+        let labels = match &source.folders {
+            Some(folders) => (folders.labels)(),
+            None => BTreeMap::from([(source.id.folder.clone(), String::new())]),
+        };
+        let is_kept = |(folder, label)| labels.get::<String>(folder) == Some(label);
+        match written_secrets.filter(|_| self.labels.iter().all(is_kept)) {
+            Some(secrets) => self.update(view, source, secrets)?,
+            None => *self = Self::default(),
+        }
+        for (folder, label) in labels {
+            if self.labels.insert(folder.clone(), label).is_none() {
+                self.read_folder(view, source, &folder)?;
+            }
+        }
+        self.folders_version = source.folders.as_ref().map(|folders| folders.version.clone());
+        Ok(())
+    }
+
+    fn read_folder(&mut self, view: &StateView, source: &Source, folder: &str) -> io::Result<()> {
+        let layout = source.layout();
+        self.stores.insert(layout.store(folder));
         let mut after = None;
         loop {
-            let batch = read_batch(view, layout, id.kind, (id.folder.as_str(), after), READ_BATCH)?;
+            let batch = read_batch(view, layout, source.id.kind, (folder, after), READ_BATCH)?;
             let Some((last, _)) = batch.last() else {
                 return Ok(());
             };
@@ -428,12 +537,13 @@ impl SecondaryIndex {
         written_secrets: &BTreeSet<SecretId>,
     ) -> io::Result<()> {
         let (layout, id) = (source.layout(), &source.id);
-        let (store, kind_prefix) = (layout.store(&id.folder), layout.kind_prefix(id.kind));
+        let kind_prefix = layout.kind_prefix(id.kind);
         for &secret in written_secrets {
             self.remove(source, secret);
             let name_key = view.secret(&secret)?.and_then(|record| record.place);
             let name_key = name_key.filter(|name_key| {
-                (name_key.namespace, name_key.store) == (SYSTEM_NAMESPACE, store)
+                name_key.namespace == SYSTEM_NAMESPACE
+                    && self.stores.contains(&name_key.store)
                     && name_key.name.0.starts_with(&kind_prefix)
             });
             if let Some(name_key) = name_key
@@ -468,7 +578,7 @@ impl SecondaryIndex {
             stored_record.secret,
             source.layout().name_hmac(source.id.kind, &decrypted_record.name),
         );
-        if let Some(sort_key) = source.id.order.sort_key(&decrypted_record.name) {
+        if let Some(sort_key) = self.sort_key(source.id.order, &decrypted_record.name) {
             let mut secrets = self.by_name.get(&sort_key).cloned().unwrap_or_default();
             secrets.push(secret);
             self.by_name.insert(sort_key, secrets);
@@ -499,7 +609,7 @@ impl SecondaryIndex {
             return;
         };
         self.text_bytes -= text.len();
-        if let Some(sort_key) = source.id.order.sort_key(&name) {
+        if let Some(sort_key) = self.sort_key(source.id.order, &name) {
             let mut secrets = self.by_name.get(&sort_key).cloned().unwrap_or_default();
             secrets.retain(|other| *other != secret);
             match secrets.is_empty() {
@@ -523,22 +633,21 @@ impl SecondaryIndex {
         }
     }
 
+    /// A record's key in `by_name`. Case is folded as in a policy's paths.
+    fn sort_key(&self, order: IndexOrder, name: &str) -> Option<String> {
+        let (folder, name) = name.split_once('/')?;
+        match order {
+            IndexOrder::Keys => None,
+            IndexOrder::LowercaseName if name.contains(char::is_uppercase) => Some(name.to_lowercase()),
+            IndexOrder::Name | IndexOrder::LowercaseName => Some(name.to_owned()),
+            IndexOrder::Label => Some(format!("{name} {}{name}", self.labels.get(folder)?)),
+        }
+    }
+
     fn memory_bytes(&self) -> usize {
-        (self.records.len() + self.by_key.len() + self.by_name.key_count()) * RECORD_BYTES
+        (self.records.len() + self.by_key.len() + self.by_name.key_count() + self.labels.len()) * RECORD_BYTES
             + (self.key_count + self.marked.len()) * KEY_BYTES
             + self.text_bytes
-    }
-}
-
-impl IndexOrder {
-    /// A record's key in `by_name`. Case is folded as in a policy's paths.
-    fn sort_key(self, name: &str) -> Option<String> {
-        let (_, name) = name.split_once('/')?;
-        match self {
-            Self::Keys => None,
-            Self::LowercaseName if name.contains(char::is_uppercase) => Some(name.to_lowercase()),
-            Self::Name | Self::LowercaseName => Some(name.to_owned()),
-        }
     }
 }
 
