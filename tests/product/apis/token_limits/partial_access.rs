@@ -161,6 +161,20 @@ async fn mappings_with_capitals_or_slashes_are_shown_or_unknown_like_others() {
         }
         root.delete("auth/ldap/groups/admins").await.expect(204);
     }
+
+    root.write_policy("wanted", "# No rules").await;
+    let change = json!({"name": "wanted", "text": r#"path "secret/data/a" { capabilities = ["read"] }"#});
+    let preview = root
+        .post(
+            "sys/internal/ui/access-changes",
+            json!({"query": {"policy": change}}),
+        )
+        .await;
+    let preview = preview.expect(200).text();
+    assert!(
+        preview.contains("group:Ops at") && preview.contains("group:ops at"),
+        "{preview}"
+    );
 }
 
 #[tokio::test]

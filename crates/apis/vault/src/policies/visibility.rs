@@ -64,7 +64,7 @@ pub fn login_policies<'a>(
     list_login_policies(call, located_mount, only, None)
 }
 
-/// Like [`login_policies`], but it may omit those without `policy`, except one that the caller may not read.
+/// Like [`login_policies`], but names keep their case. It may omit those without `policy`, except one that the caller may not read.
 pub fn logins_with_policy<'a>(
     call: &'a Call,
     located_mount: &'a LocatedMount,
@@ -110,7 +110,11 @@ fn list_login_policies<'a>(
                     _ => visibility.may_read(&role),
                 };
                 let policies = is_readable.then_some(role.policies);
-                roles.insert(role.name.to_lowercase(), policies);
+                let name = match policy {
+                    Some(_) => role.name,
+                    None => role.name.to_lowercase(),
+                };
+                roles.insert(name, policies);
             }
             if !page.has_more {
                 return Ok(Some(roles));
