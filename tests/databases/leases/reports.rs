@@ -75,3 +75,38 @@ async fn offboarding_drops_a_persons_users_and_names_those_that_remain() {
         assert!(row.is_some_and(|row| row.contains(&field)), "{exposure}");
     }
 }
+
+#[tokio::test]
+async fn a_search_by_token_shows_accounts_only_to_those_who_may_read_the_report() {
+    let Some(fixture) = Fixture::start().await else {
+        return;
+    };
+    let ((holder, accessor), (other_holder, _)) = (
+        application(&fixture, json!({})).await,
+        application(&fixture, json!({})).await,
+    );
+    let user = Credentials::issue(&holder, READER).await;
+    Credentials::issue(&other_holder, READER).await;
+    for (capabilities, use_count, is_shown) in [
+        (r#"["read", "sudo"]"#, 0, true),
+        (r#"["read"]"#, 0, false),
+        (r#"["read", "sudo"]"#, 9, false),
+    ] {
+        let policy = format!(r#"path "+/reports/users" {{ capabilities = {capabilities} }}"#);
+        fixture.root.write_policy("reports", &policy).await;
+        let token = json!({"policies": ["reports"], "num_uses": use_count});
+        let (caller, _) = fixture.root.create_token(token).await;
+        let response = caller
+            .get(&format!("sys/internal/ui/token-leases?accessor={accessor}"))
+            .await;
+        let mounts = response.expect(200).json()["data"]["mounts"].take();
+        let users = mounts[0]["users"].as_array().into_iter().flatten();
+        let lease_ids = Vec::from_iter(users.filter_map(|user| user["lease_id"].as_str()));
+        assert_eq!(mounts[0]["path"], "database/");
+        assert_eq!(
+            lease_ids,
+            Vec::from_iter(is_shown.then_some(user.lease_id.as_str())),
+            "{mounts}"
+        );
+    }
+}

@@ -54,7 +54,7 @@ pub use issue::{Creation, IssuedLease, NewEffect, issue, issue_without_effect};
 pub use job::clean_up_task;
 pub use listing::{
     EffectCursor, EffectFilter, EffectPage, EffectState, ListedEffect, check_none_remain, count, due_effects,
-    list,
+    list, obtained_by,
 };
 pub use overdue::STATUS_SOURCE;
 pub use quota::EFFECTS_PER_MOUNT_MAX;

@@ -12,7 +12,7 @@ use conclave_service::{
 };
 use conclave_types::name::NamespacePath;
 use futures::{FutureExt, future::BoxFuture};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 /// How long after its lease's end a clean-up is overdue.
@@ -166,6 +166,26 @@ pub async fn due_effects(app: &AppState) -> Result<Vec<ListedEffect>, OperationE
         for id in ids {
             effects.extend(
                 describe(snapshot, id)?.filter(|listed| listed.end.is_some() && !listed.effect.is_undone),
+            );
+        }
+        Ok(effects)
+    };
+    snapshot.scan(read).await
+}
+
+/// The effects of all mounts that these tokens obtained and whose accounts may exist, after a read barrier.
+pub async fn obtained_by(app: &AppState, tokens: BTreeSet<LeaseId>) -> Result<Vec<Effect>, OperationError> {
+    let snapshot = Snapshot::current(app).await?;
+    let ids = job::dependent_ids(app, &snapshot, tokens.iter().copied().collect()).await?;
+    let read = move |snapshot: &Snapshot| {
+        let is_wanted =
+            |effect: &Effect| !effect.is_undone && effect.token.is_some_and(|id| tokens.contains(&id));
+        let mut effects = Vec::new();
+        for id in ids {
+            effects.extend(
+                describe(snapshot, id)?
+                    .map(|listed| listed.effect)
+                    .filter(is_wanted),
             );
         }
         Ok(effects)

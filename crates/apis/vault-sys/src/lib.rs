@@ -12,6 +12,7 @@
 //! | `plugin_catalog`, `plugins` | the list of backends, and their reload, which has nothing to do |
 //! | `namespaces` | creates, lists and deletes namespaces |
 //! | `leases`, `revoke_prefix`, `lease_lookup`, `irrevocable_leases` | looks up, renews and revokes leases |
+//! | `token_leases` | the database and AWS accounts that some tokens obtained |
 //! | `high_availability` | HA status and step-down |
 //! | `raft` | members, autopilot state and snapshots |
 //! | `host` | host information, metrics and counters |
@@ -55,6 +56,7 @@ mod remount;
 mod revoke_prefix;
 mod seal;
 mod status;
+mod token_leases;
 mod ui;
 
 pub use status::is_health_check;
@@ -126,6 +128,7 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
     paths.extend(plugin_catalog::routes());
     paths.extend(namespaces::routes());
     paths.extend(leases::routes());
+    paths.push(token_leases::route());
     paths.extend(seal::routes());
     paths.extend(high_availability::routes());
     paths.extend(host::routes());

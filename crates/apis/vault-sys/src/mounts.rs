@@ -8,7 +8,7 @@ use super::{
     mount_request::{self, MountRequest},
     read_window,
 };
-use conclave_api::ApiResponse;
+use conclave_api::{ApiResponse, query::Query};
 use conclave_cluster::{
     apply::{CLUSTER_SETTINGS, KEY_USES},
     model::Action,
@@ -122,6 +122,35 @@ async fn disable_auth_method(call: Call, path: PathParameter) -> Result<ApiRespo
     MountTable::Auth.disable(&call, path.as_str()).await
 }
 
+/// The mounts that have one of the request's `types` or `accessor`s, or contain one of its `path`s. Without those, all auth methods.
+async fn selected_auth_methods(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let (mounts, namespace, deadline) = (&call.app.mounts, &call.address.namespace, call.deadline());
+    let query = Query::parse(call.query().unwrap_or_default());
+    let [types, accessors, paths] =
+        ["types", "accessor", "path"].map(|name| Vec::from_iter(query.values(name)));
+    if types.is_empty() && accessors.is_empty() && paths.is_empty() {
+        return mounts.auth_mounts(namespace, deadline).await;
+    }
+    let is_match = |engine: Engine| {
+        types
+            .iter()
+            .flat_map(|names| names.split(','))
+            .any(|name| name == engine.name())
+    };
+    let mut selection = mounts.of_type(namespace, is_match, deadline).await?;
+    let by_accessor = mounts.by_accessor(namespace, deadline).await?;
+    selection.extend(
+        accessors
+            .iter()
+            .filter_map(|accessor| by_accessor.get(*accessor).cloned()),
+    );
+    for path in paths {
+        let first = mounts.first_overlapping(namespace, vec![path.to_owned()], |_| true, 1, deadline);
+        selection.extend(first.await?.pop().filter(|mount| path.starts_with(&mount.path)));
+    }
+    Ok(selection)
+}
+
 impl MountTable {
     async fn list(self, call: &Call) -> Result<ApiResponse, VaultError> {
         call.audit_lookup("what is mounted").await?;
@@ -133,13 +162,7 @@ impl MountTable {
                 let located_mount = call.app.mounts.at_path(namespace, &path, deadline).await?;
                 located_mount.into_iter().collect()
             }
-            (Self::Auth, _) => match query::parameter(call.query(), "types") {
-                Some(types) => {
-                    let is_match = |engine: Engine| types.split(',').any(|name| name == engine.name());
-                    call.app.mounts.of_type(namespace, is_match, deadline).await?
-                }
-                None => call.app.mounts.auth_mounts(namespace, deadline).await?,
-            },
+            (Self::Auth, _) => selected_auth_methods(call).await?,
         };
         let mut views = Map::new();
         for located_mount in mounts {

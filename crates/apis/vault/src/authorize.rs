@@ -143,6 +143,11 @@ impl Bearer {
         self.acl.as_deref()
     }
 
+    /// Like [`Self::acl`]. Requests share it until a policy changes or expires.
+    pub(crate) fn shared_acl(&self) -> Option<&Arc<Acl>> {
+        self.acl.as_ref()
+    }
+
     /// Whether the request would be allowed to create what its path names. A handler that finds nothing there asks before it
     /// creates it, because the existence check may have run before a deletion.
     pub fn may_create(&self) -> bool {
@@ -167,6 +172,15 @@ impl Bearer {
     pub(crate) fn may_operate(&self) -> bool {
         let allows = |acl: &Acl| acl.allows_by_exact_rule(native_tokens::OPERATE_PATH, Operation::Update);
         self.namespace.is_root() && self.acl().is_none_or(allows)
+    }
+
+    /// Whether the token has `audit` or `operate`, with which the native API lists every mount.
+    pub fn may_audit_or_operate(&self) -> bool {
+        self.may_operate() || (self.namespace.is_root() && self.acl().is_none_or(allows_audit))
+    }
+
+    pub fn has_use_limit(&self) -> bool {
+        self.token.as_ref().is_some_and(|token| token.uses_left.is_some())
     }
 
     /// Whether a `deny` applies to the KV path that lists this directory, or that describes this secret, of the request's mount.

@@ -26,6 +26,7 @@
 //! | `import_blocks` | rejects what an import has blocked |
 //! | `imported` | the request field with which an import keeps identifiers |
 //! | `search` | the bounds of lists with filters |
+//! | `mount_access` | the mounts whose records a search may take from an index |
 //! | `tools` | the routes for random bytes and hashes |
 //! | `wrapping` | response wrapping |
 //! | `logins` | what all auth methods share |
@@ -60,6 +61,7 @@ pub mod imported;
 pub mod key_errors;
 pub mod listing;
 pub mod logins;
+pub mod mount_access;
 pub mod mount_jobs;
 pub mod native_tokens;
 pub mod openapi;

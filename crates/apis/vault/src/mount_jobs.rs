@@ -17,6 +17,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
 const LOG_TARGET: &str = "conclave::api::vault::mount_jobs";
+/// The runs of one round share a read barrier for this long. Each barrier is a round trip to the other nodes.
+const BARRIER_AGE_MAX: Duration = Duration::from_millis(100);
 
 /// Work that a backend does for each of its mounts. Every unsealed node runs it, so it must be safe to run concurrently.
 #[derive(Clone, Copy)]
@@ -95,20 +97,30 @@ impl MountJobRunner {
     }
 
     async fn visit_all(&self, delay: Duration) -> Result<(), VaultError> {
-        let mut result = Ok(());
+        let (mut result, mut last_barrier) = (Ok(()), None);
         for located_mount in self.app.mounts_of_type(|engine| engine == self.engine).await? {
             // One mount's failure must not block the others.
-            let mount_result = self.visit(&located_mount, delay).await;
+            let mount_result = self.visit(&located_mount, delay, &mut last_barrier).await;
             result = result.and(mount_result);
         }
         result
     }
 
-    async fn visit(&self, located_mount: &LocatedMount, delay: Duration) -> Result<(), VaultError> {
+    async fn visit(
+        &self,
+        located_mount: &LocatedMount,
+        delay: Duration,
+        last_barrier: &mut Option<(u64, Instant)>,
+    ) -> Result<(), VaultError> {
         let app = &self.app;
-        let barrier = app.cluster.read_barrier(app.deadline()).await;
-        let now_ms = barrier.map_err(OperationError::from)?.now_ms();
-        let barrier_time = (now_ms, Instant::now());
+        let barrier_time = match last_barrier.filter(|(_, at)| at.elapsed() < BARRIER_AGE_MAX) {
+            Some(barrier_time) => barrier_time,
+            None => {
+                let barrier = app.cluster.read_barrier(app.deadline()).await;
+                *last_barrier.insert((barrier.map_err(OperationError::from)?.now_ms(), Instant::now()))
+            }
+        };
+        let (now_ms, _) = barrier_time;
         let namespace = located_mount.namespace.path.as_str();
         let target =
             Arc::new(RequestTarget::resolve(app, self.backends, namespace, &located_mount.path).await?);

@@ -321,18 +321,19 @@ impl Acl {
             .collect()
     }
 
-    /// Prefixes of the auth mounts that some rule tells from others. One rule decides all paths in all other auth mounts.
-    pub fn named_auth_mounts(&self, namespace: &NamespacePath) -> Vec<String> {
-        const AUTH: &str = "auth/";
-        let (top, mut prefixes) = (full_path(namespace, AUTH), Vec::new());
+    /// Prefixes of the mounts in `directory` that some rule tells from others. One rule decides all paths in all its other
+    /// mounts. `directory` is empty or ends in a slash.
+    pub fn named_mounts(&self, namespace: &NamespacePath, directory: &str) -> Vec<String> {
+        let (top, mut prefixes) = (full_path(namespace, directory), Vec::new());
         let acls = std::iter::successors(Some(self), |acl| acl.second_acl());
         for rules in acls.filter_map(Self::rules) {
             for rules in [rules].into_iter().chain(rules.case_folded_index.as_deref()) {
                 for pattern in rules.name_patterns(&top) {
                     let path = match pattern {
                         NamePattern::Prefix("") => continue,
-                        NamePattern::Exact(text) | NamePattern::Prefix(text) => format!("{AUTH}{text}"),
-                        NamePattern::Segments => AUTH.to_owned(),
+                        NamePattern::Exact(text)
+                        | NamePattern::Prefix(text)
+                        | NamePattern::Segments(text) => format!("{directory}{text}"),
                     };
                     prefixes.push(case_folding::unfolded_mount_prefix(&path).to_owned());
                 }
@@ -1257,12 +1258,13 @@ mod tests {
             ("auth/eu/Apps/role/Web", &["auth/eu/"]),
             ("auth/team-*", &["auth/team-"]),
             ("auth/+/role/*", &["auth/"]),
+            ("auth/ldap/groups/+", &["auth/ldap/"]),
             ("+/Apps/role/web", &["auth/Apps/", "auth/apps/"]),
         ] {
             let exception = format!("path {path:?} {{ capabilities = [\"deny\"] }}");
             let prefixes = acl(&[all])
                 .limited_by(acl(&[all, exception.as_str()]))
-                .named_auth_mounts(&ROOT);
+                .named_mounts(&ROOT, "auth/");
             assert_eq!(Vec::from_iter(BTreeSet::from_iter(prefixes)), expected, "{path}");
         }
     }

@@ -43,8 +43,20 @@ impl NameRanges {
                 self.starts.insert(prefix.to_owned());
                 self.starts.extend(end_of_prefix(prefix));
             }
-            NamePattern::Segments => self.has_segment_rules = true,
+            NamePattern::Segments(_) => self.has_segment_rules = true,
         }
+    }
+
+    /// Whether `may_read` certainly allows every possible name. It must decide by the ACL.
+    pub fn allows_all(&self, has_nested_names: bool, may_read: impl Fn(&str) -> bool) -> bool {
+        let is_allowed = |start: &String| {
+            // The empty name is the directory itself.
+            let name = if start.is_empty() { "\0" } else { start };
+            let differs_from_range = (self.has_segment_rules && (has_nested_names || name.contains('/')))
+                || (self.ignores_case && name.contains(char::is_uppercase));
+            !differs_from_range && may_read(name)
+        };
+        self.starts.iter().all(is_allowed)
     }
 
     /// The entries in `directory` whose name `may_read` denies, with that name. `may_read` must decide by the ACL.
@@ -75,8 +87,8 @@ impl NameRanges {
 pub(super) enum NamePattern<'p> {
     Exact(&'p str),
     Prefix(&'p str),
-    /// It has a `+`, so it matches either all names without a slash or none of them.
-    Segments,
+    /// It has a `+` after this text, so it matches either all names without a slash or none of them.
+    Segments(&'p str),
 }
 
 /// The first text after all those that start with `prefix`.
@@ -143,6 +155,8 @@ mod tests {
             let is_allowed = |name: &str| may_read(&acl, &namespace, name);
             let mut denied: Vec<&str> = ranges.denied(&entries, "b/", is_allowed).map(|(name, ())| name).collect();
             let expected: Vec<&str> = names.iter().map(String::as_str).filter(|name| !is_allowed(name)).collect();
+            prop_assert!(expected.is_empty() || !ranges.allows_all(true, is_allowed));
+            prop_assert!(expected.iter().all(|name| name.contains('/')) || !ranges.allows_all(false, is_allowed));
             denied.sort_unstable();
             prop_assert_eq!(denied, expected);
         }

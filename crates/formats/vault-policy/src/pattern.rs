@@ -141,7 +141,7 @@ impl Wildcards {
             (path, text) = (&path[slash + 1..], &text[slash + 1..]);
         }
         Some(if path.split('/').any(|part| part == "+") {
-            NamePattern::Segments
+            NamePattern::Segments(&text[..path.find('+')?])
         } else if self.weight.is_whole {
             NamePattern::Exact(text)
         } else {

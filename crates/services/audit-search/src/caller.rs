@@ -132,7 +132,8 @@ impl IdentityFilter {
     /// Parses a role's path, or a user's `ACCESSOR/NAME`. Also returns the accessors and paths of its auth mounts.
     pub(crate) fn in_auth_mount(text: &str, directory: &MountDirectory) -> Option<(Self, BTreeSet<String>)> {
         let (mut filter, mut names) = (None, BTreeSet::new());
-        for mount in directory.auth_mounts() {
+        let mounts = directory.named_by_start_of(text).into_iter();
+        for mount in mounts.filter(|mount| mount.is_auth_method()) {
             for (start, prefix) in [
                 (format!("{}/", mount.accessor), "user:"),
                 (format!("{}role/", mount.full_path()), "role:"),
@@ -253,7 +254,12 @@ pub(crate) fn find_auth_mounts(
 ) -> Result<BTreeSet<String>, OperationError> {
     let name = text.trim_matches('/');
     let (path, auth_path) = (format!("{name}/"), format!("auth/{name}/"));
-    let mounts = directory.auth_mounts().filter(|mount| {
+    let mut mounts = match name.contains('*') {
+        true => directory.auth_mounts().collect(),
+        false => directory.named([name, &format!("auth/{name}")].into_iter()),
+    };
+    mounts.retain(|mount| mount.is_auth_method());
+    let mounts = mounts.into_iter().filter(|mount| {
         let mut paths = mount.paths();
         paths.any(|mount_path| matches_glob(&path, mount_path) || matches_glob(&auth_path, mount_path))
             || mount.full_path() == path

@@ -264,7 +264,7 @@ impl LocationFilter {
                 .iter()
                 .filter_map(|store| directory.get(store))
                 .find(|mount| mount.has_keys),
-            None => directory.iter().find(|mount| mount.has_keys),
+            None => directory.first_with_keys(),
         }?;
         Some(format!(
             "keys are not included; to find one by its name, select only its mount, such as {}",

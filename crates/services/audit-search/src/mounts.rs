@@ -59,6 +59,8 @@ pub struct MountDirectory {
     stores_with_unknown_paths: StoreSet,
     /// The stores of the auth mounts.
     auth_stores: StoreSet,
+    /// The stores of the mounts that can contain keys.
+    key_stores: StoreSet,
     /// The stores of the mounts that ever had a window for repeated reads.
     windowed_stores: StoreSet,
     /// The storage paths of all current and deleted namespaces.
@@ -112,6 +114,10 @@ impl KnownMount {
     /// Whether it can contain secrets or keys, which audit entries name.
     pub fn is_reportable(&self) -> bool {
         self.has_secrets || self.has_keys
+    }
+
+    pub(crate) fn is_auth_method(&self) -> bool {
+        self.path.starts_with("auth/")
     }
 
     /// Its path from the root namespace.
@@ -231,7 +237,8 @@ impl MountDirectory {
             .set(mount.full_path(), &mount.store, is_indexed && !mount.is_deleted);
         for (stores, is_member) in [
             (&mut self.stores_with_unknown_paths, !mount.has_all_paths),
-            (&mut self.auth_stores, mount.path.starts_with("auth/")),
+            (&mut self.auth_stores, mount.is_auth_method()),
+            (&mut self.key_stores, mount.has_keys),
             (&mut self.windowed_stores, mount.longest_read_window_s > 0),
         ] {
             set_member(stores, &mount.store, is_indexed && is_member);
@@ -289,6 +296,10 @@ impl MountDirectory {
     /// The current and deleted auth mounts, in the order of [`Self::iter`].
     pub(crate) fn auth_mounts(&self) -> impl Iterator<Item = &KnownMount> {
         self.auth_stores.iter().filter_map(|store| self.get(store))
+    }
+
+    pub(crate) fn first_with_keys(&self) -> Option<&KnownMount> {
+        self.get(self.key_stores.first()?)
     }
 
     /// The mounts that ever had a window for repeated reads.

@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 
 const COUNT: usize = 300;
 /// Allows for concurrent maintenance. A scan reads at least `COUNT` rows.
-const SLACK_ROWS: u64 = 100;
+pub(super) const SLACK_ROWS: u64 = 100;
 
 async fn rows_read(cluster: &TestCluster) -> u64 {
     metric(cluster, 0, "conclave_state_rows_read_total").await as u64
 }
 
 /// The response, and the fewest rows that it took in three attempts. The first builds the indexes.
-async fn read(cluster: &TestCluster, caller: &Vault, path: &str) -> (Value, u64) {
+pub(super) async fn read(cluster: &TestCluster, caller: &Vault, path: &str) -> (Value, u64) {
     let (mut data, mut rows) = (Value::Null, u64::MAX);
     for _ in 0..3 {
         let before = rows_read(cluster).await;
@@ -25,18 +25,18 @@ async fn read(cluster: &TestCluster, caller: &Vault, path: &str) -> (Value, u64)
     (data, rows)
 }
 
-async fn write(root: &Vault, path: &str, body: Value) {
+pub(super) async fn write(root: &Vault, path: &str, body: Value) {
     let response = root.post(path, body).await;
     assert!(response.status < 300, "{path}: {}", response.text());
 }
 
-fn column(rows: &Value, field: &str) -> BTreeSet<String> {
+pub(super) fn column(rows: &Value, field: &str) -> BTreeSet<String> {
     let rows = rows.as_array().into_iter().flatten();
     rows.map(|row| text(&row[field])).collect()
 }
 
 #[tokio::test]
-async fn holders_are_unknown_if_any_record_is_unreadable_whoever_has_the_policy() {
+async fn unknown_holders_do_not_depend_on_the_policy() {
     let (cluster, root) = start().await;
     enable_approle(&root, json!({})).await;
     write(&root, "sys/auth/ldap", json!({"type": "ldap"})).await;
@@ -302,13 +302,14 @@ async fn searches_for_roles_ask_only_the_auth_mounts_that_matter() {
     );
 
     // A deletion during a list does not end it early.
+    write(&root, "sys/auth/d", json!({"type": "approle"})).await;
     for _ in 0..30 {
-        write(&root, "auth/c/role/aa", json!({})).await;
+        write(&root, "auth/d/role/aa", json!({})).await;
         let request = root.request("POST", "../conclave/v1/tasks/applications/list");
         let request = request
             .header("Content-Type", "application/json")
             .body(r#"{"limit": 1}"#);
-        let (page, _) = tokio::join!(send(request), root.delete("auth/c/role/aa"));
+        let (page, _) = tokio::join!(send(request), root.delete("auth/d/role/aa"));
         let page = page.expect(200).json();
         assert!(page["next"].is_string(), "{page}");
     }

@@ -59,7 +59,7 @@ const ROOT_ONLY: [(&str, &str); 7] = [
 ];
 
 /// The other routes that the OpenAPI document of a development Vault lacks.
-const WITHOUT_EQUIVALENT: [&str; 34] = [
+const WITHOUT_EQUIVALENT: [&str; 36] = [
     // They take no token.
     "auth/jwt/oidc/poll",
     "identity/oidc/provider/{}/check",
@@ -89,6 +89,8 @@ const WITHOUT_EQUIVALENT: [&str; 34] = [
     "sys/internal/ui/effective-access",
     "sys/internal/ui/policy-holders/{}",
     "sys/internal/ui/role-mounts",
+    "sys/internal/ui/token-leases",
+    "sys/internal/ui/user-mounts",
     "sys/storage/raft/demote",
     "sys/storage/raft/promote",
     "transit/deleted-keys",

@@ -23,6 +23,7 @@ use conclave_service::{
 use conclave_vault::{backend::Backends, errors::VaultError};
 use queue::{AttemptResult, DueEffect, Queue};
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -46,6 +47,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Job {
     state: Mutex<JobState>,
+    tracker: Arc<Mutex<Tracker>>,
     polled: Notify,
 }
 
@@ -91,6 +93,19 @@ pub(crate) async fn due_ids(app: &AppState) -> Result<Option<(u64, Vec<LeaseId>)
     }))
 }
 
+/// At least the effects in a snapshot that depend on one of these leases. Before this node's first poll, that is all of them.
+pub(crate) async fn dependent_ids(
+    app: &AppState,
+    snapshot: &Snapshot,
+    leases: Vec<LeaseId>,
+) -> Result<BTreeSet<LeaseId>, OperationError> {
+    let job = lock(&node_state::<RunningJob>(app).await?.0).upgrade();
+    let tracker = job.map(|job| job.tracker.clone()).unwrap_or_default();
+    snapshot
+        .scan(move |snapshot| Ok(lock(&tracker).candidates(snapshot, &leases)?))
+        .await
+}
+
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -124,10 +139,10 @@ impl WarningLimit {
 
 impl Job {
     async fn keep_polling(self: &Arc<Self>, app: &Arc<AppState>) {
-        let (tracker, mut warnings) = (Arc::new(Mutex::new(Tracker::default())), WarningLimit::default());
+        let mut warnings = WarningLimit::default();
         let mut runner = JobRunner::new(Arc::downgrade(&app.mounts), SCHEDULE);
         while let Some(run) = runner.next_run().await {
-            match self.poll(app, &tracker, milliseconds(run.delay)).await {
+            match self.poll(app, milliseconds(run.delay)).await {
                 Ok(()) => record_success(),
                 Err(error) => {
                     self.stop_round();
@@ -141,19 +156,17 @@ impl Job {
         }
     }
 
-    async fn poll(
-        self: &Arc<Self>,
-        app: &Arc<AppState>,
-        tracker: &Arc<Mutex<Tracker>>,
-        delay_ms: u64,
-    ) -> Result<(), VaultError> {
+    async fn poll(self: &Arc<Self>, app: &Arc<AppState>, delay_ms: u64) -> Result<(), VaultError> {
         // A cluster without effects pays for no read barrier.
-        let is_unused = lock(tracker).len() == 0;
+        let is_unused = lock(&self.tracker).len() == 0;
         let snapshot = match is_unused {
             true => Snapshot::applied(app).await?,
             false => Snapshot::current(app).await?,
         };
-        let (tracker, not_due) = (tracker.clone(), std::mem::take(&mut lock(&self.state).not_due));
+        let (tracker, not_due) = (
+            self.tracker.clone(),
+            std::mem::take(&mut lock(&self.state).not_due),
+        );
         let poll = move |snapshot: &Snapshot| {
             let mut tracker = lock(&tracker);
             tracker.examine_again(not_due);

@@ -47,6 +47,7 @@ pub(super) struct Tracker {
     effects: BTreeMap<LeaseId, Box<[LeaseId]>>,
     /// The same pairs, with the lease first.
     dependents: BTreeSet<(LeaseId, LeaseId)>,
+    unreadable: BTreeSet<LeaseId>,
     /// The effects that the next poll examines in any case, such as those that are being issued.
     unsettled: BTreeSet<LeaseId>,
     /// The leases with dependents that expire within the horizon.
@@ -65,6 +66,29 @@ impl Tracker {
         self.unsettled.extend(ids);
     }
 
+    /// At least the effects in a snapshot that depend on one of these leases, and those that cannot be read.
+    pub(super) fn candidates(
+        &self,
+        snapshot: &Snapshot,
+        leases: &[LeaseId],
+    ) -> io::Result<BTreeSet<LeaseId>> {
+        let mut ids = self.unreadable.clone();
+        ids.extend(leases.iter().flat_map(|lease| self.dependents_of(*lease)));
+        self.add_new(snapshot, &mut ids)?;
+        Ok(ids)
+    }
+
+    /// Adds the effects that no poll has seen.
+    fn add_new(&self, snapshot: &Snapshot, ids: &mut BTreeSet<LeaseId>) -> io::Result<()> {
+        let start = first_handle_at(self.position.map_or(0, |last| last.floor_index));
+        snapshot.visit_index(None, start, &mut |_, id| {
+            if !self.effects.contains_key(&id) {
+                ids.insert(id);
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
     /// Returns what has changed. After an error, the next poll covers this one's range too.
     pub(super) fn poll(&mut self, snapshot: &Snapshot) -> Result<Changes, OperationError> {
         let position = Position {
@@ -74,13 +98,7 @@ impl Tracker {
         };
         let mut candidates = self.unsettled.clone();
         if self.position.is_none_or(|last| last.index != position.index) {
-            let start = first_handle_at(self.position.map_or(0, |last| last.floor_index));
-            snapshot.visit_index(None, start, &mut |_, id| {
-                if !self.effects.contains_key(&id) {
-                    candidates.insert(id);
-                }
-                ControlFlow::Continue(())
-            })?;
+            self.add_new(snapshot, &mut candidates)?;
         }
         match self.position.filter(|last| is_continuous(*last, position)) {
             Some(last) if !self.effects.is_empty() => self.add_affected(snapshot, last, &mut candidates)?,
@@ -152,6 +170,7 @@ impl Tracker {
             Err(error @ OperationError::Changing) => return Err(error),
             // One unreadable effect must not stop the others. It counts as due, so that the alert fires.
             Err(error) => {
+                self.unreadable.insert(id);
                 if self.effects.insert(id, Box::default()).is_none() {
                     tracing::error!(target: LOG_TARGET, %error, "cannot read the record of an external account");
                 }
@@ -187,6 +206,7 @@ impl Tracker {
     }
 
     fn forget(&mut self, id: LeaseId) {
+        self.unreadable.remove(&id);
         self.unsettled.remove(&id);
         for lease in self.effects.remove(&id).unwrap_or_default() {
             self.dependents.remove(&(lease, id));

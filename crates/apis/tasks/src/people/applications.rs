@@ -12,7 +12,6 @@ use super::{
 use crate::{Api, TaskError, effective};
 use conclave_proto::{
     kinds::AuthKind,
-    messages::ErrorCode,
     tasks::{
         APP_KEY,
         people::{
@@ -290,33 +289,18 @@ async fn role_mounts(
     inquiry: &Inquiry,
     selection: &[(&str, &str)],
 ) -> Result<(Vec<RoleMount>, Option<String>), TaskError> {
-    let namespace = inquiry.api.namespace();
-    let mut data = match inquiry.api.query("sys/internal/ui/role-mounts", selection).await {
-        Err(error) if error.is_denied() || error.code == ErrorCode::InvalidRequest => Value::Null,
-        data => data?.unwrap_or_default(),
-    };
-    let mut mounts: Vec<AuthMount> = Vec::new();
-    if data["sees_all_mounts"] != true {
-        // This also notes that other auth methods are unknown.
-        mounts = inquiry.auth_mounts(namespace).await?;
-        // That route knows nothing of `audit` and `operate`, with which each mount is asked.
-        if inquiry.sees_all_mounts() {
-            data = Value::Null;
-        }
-    }
-    if let Some(selected_mounts) = parse(data["mounts"].take())? {
-        mounts = selected_mounts;
-    }
-    let with_directory = |mut mount: AuthMount| {
-        namespace.clone_into(&mut mount.namespace);
+    let selection = inquiry
+        .select_mounts(&inquiry.api, "role-mounts", selection)
+        .await?;
+    let with_directory = |mount: AuthMount| {
         if AuthKind::parse(&mount.method).is_none() {
             inquiry.note_unknown_kind(&mount.path, &mount.method);
         }
         let directory = Application::directory(&mount.path, &mount.method)?;
         Some(RoleMount { mount, directory })
     };
-    let mounts = mounts.into_iter().filter_map(with_directory).collect();
-    Ok((mounts, parse(data["last"].take())?))
+    let mounts = selection.mounts.into_iter().filter_map(with_directory).collect();
+    Ok((mounts, selection.last))
 }
 
 /// The one role with this path or name.

@@ -330,8 +330,18 @@ pub fn list(api: Api, request: SearchRequest) -> Running<SearchPage<ListedPerson
         }
         let mut mounts = Vec::new();
         if next.is_none() {
-            mounts = inquiry.userpass_mounts(inquiry.api.namespace()).await?;
-            mounts.retain(|mount| mount.accessor.as_str() >= accessor);
+            // The cursor's own mount may have no further user.
+            let count = (limit - items.len() + 1).to_string();
+            let query = [("search", search), ("from", accessor), ("limit", &count)];
+            let selection = inquiry.select_mounts(&inquiry.api, "user-mounts", &query).await?;
+            let end = selection.next;
+            mounts = selection.mounts;
+            mounts.retain(|mount| {
+                mount.method == USERPASS
+                    && mount.accessor.as_str() >= accessor
+                    && end.as_ref().is_none_or(|end| mount.accessor < *end)
+            });
+            next = end.map(|accessor| format!("{accessor}:"));
             mounts.sort_by(|mount, other| mount.accessor.cmp(&other.accessor));
         }
         for mount in &mounts {
@@ -480,9 +490,10 @@ pub(super) async fn load(inquiry: &Inquiry, id: &str) -> Result<Option<Account>,
         let entity = api.read(&format!("identity/entity/id/{id}")).await?;
         return entity.map(Account::of_entity).transpose();
     };
-    let mounts = inquiry.userpass_mounts(api.namespace()).await?;
-    match mounts.iter().find(|mount| mount.accessor == accessor) {
-        Some(mount) if is_record_name(name) => load_user(api, mount, &name.to_lowercase()).await,
+    match inquiry.auth_mount_with(accessor).await? {
+        Some(mount) if mount.method == USERPASS && is_record_name(name) => {
+            load_user(api, &mount, &name.to_lowercase()).await
+        }
         _ => Ok(None),
     }
 }
@@ -594,7 +605,10 @@ pub(super) async fn with_names(
         .map(|name| name.to_lowercase())
         .collect();
     user_names.retain(|name| is_record_name(name));
-    for mount in &inquiry.userpass_mounts(api.namespace()).await? {
+    let mut query = vec![("exact", "true")];
+    query.extend(user_names.iter().map(|name| ("search", name.as_str())));
+    let mounts = inquiry.select_mounts(api, "user-mounts", &query).await?.mounts;
+    for mount in mounts.iter().filter(|mount| mount.method == USERPASS) {
         for name in &user_names {
             let user = Person::of_user(&mount.path, &mount.accessor, name);
             if !known_ids.contains(&user.id) {

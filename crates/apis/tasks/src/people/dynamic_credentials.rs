@@ -8,17 +8,33 @@ use super::{
 use crate::TaskError;
 use conclave_proto::{
     identity::AuditIdentity,
-    kinds::EngineKind,
     reports::{CredentialStatus, ExposureRow},
     tasks::people::{HeldLease, RemainingAccess, RemainingKind},
 };
 use serde::Deserialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const LISTED_MAX: usize = 200;
+/// The limit of `token-leases`.
+const ACCESSORS_PER_REQUEST: usize = 200;
+
+/// The response of `sys/internal/ui/token-leases`.
+#[derive(Default, Deserialize)]
+struct LeaseSearch {
+    mounts: Vec<MountAccounts>,
+    has_aws: bool,
+}
+
+#[derive(Deserialize)]
+struct MountAccounts {
+    namespace: String,
+    path: String,
+    /// `None` if the mount must be asked.
+    users: Option<Vec<LeasedAccount>>,
+}
 
 /// A mount's `reports/users`.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct AccountReport {
     users: Vec<LeasedAccount>,
     truncated: bool,
@@ -48,27 +64,42 @@ pub(super) async fn leases(
             "without audit or operate, only the mounts that your policies name were searched",
         );
     }
-    let (mounts, mut leases) = (inquiry.mounts_below(inquiry.api.namespace()).await, Vec::new());
-    for mount in inquiry.tolerate(SUBJECT, mounts)?.unwrap_or_default() {
-        let kind = EngineKind::parse(&mount.kind).filter(|_| !mount.path.starts_with("auth/"));
-        if kind == Some(EngineKind::Aws) {
+    let parameters = Vec::from_iter(accessors.iter().map(|accessor| ("accessor", *accessor)));
+    let mut reports = BTreeMap::new();
+    // Without tokens, the response still tells whether there is an AWS mount.
+    for part in parameters
+        .chunks(ACCESSORS_PER_REQUEST)
+        .chain(parameters.is_empty().then_some(&[][..]))
+    {
+        let data = inquiry.api.query("sys/internal/ui/token-leases", part).await;
+        let search = data.and_then(|data| parse::<LeaseSearch>(data.unwrap_or_default()));
+        let search = inquiry.tolerate(SUBJECT, search)?.unwrap_or_default();
+        if search.has_aws {
             inquiry.note("STS credentials", "only `conclave report exposure` lists them");
         }
-        if accessors.is_empty() || !kind.is_some_and(|kind| kind.traits().has_external_effects) {
-            continue;
+        for mount in search.mounts.into_iter().filter(|_| !part.is_empty()) {
+            let report: &mut Option<AccountReport> =
+                reports.entry((mount.namespace, mount.path)).or_default();
+            if let Some(users) = mount.users {
+                report.get_or_insert_default().users.extend(users);
+            }
         }
-        let (api, mount_path) = (
-            inquiry.api.in_namespace(&mount.namespace),
-            full_path(&mount.namespace, &mount.path),
-        );
-        let report = api
-            .query(&format!("{}reports/users", mount.path), &[("limit", "10000")])
-            .await;
-        let report = report.and_then(|data| data.map(parse::<AccountReport>).transpose());
+    }
+    let mut leases = Vec::new();
+    for ((namespace, mount), mut report) in reports {
+        let mount_path = full_path(&namespace, &mount);
         let subject = format!("Leases from {mount_path}");
-        let Some(mut report) = inquiry.tolerate(&subject, report)?.flatten() else {
-            continue;
-        };
+        if report.is_none() {
+            let (api, path) = (
+                inquiry.api.in_namespace(&namespace),
+                format!("{mount}reports/users"),
+            );
+            let data = api.query(&path, &[("limit", "10000")]).await;
+            report = inquiry
+                .tolerate(&subject, data.and_then(|data| data.map(parse).transpose()))?
+                .flatten();
+        }
+        let mut report = report.unwrap_or_default();
         report.users.retain(|user| {
             AuditIdentity::accessor_of(&user.obtained_by).is_some_and(|accessor| accessors.contains(accessor))
         });

@@ -2,7 +2,7 @@
 
 use crate::{Api, TaskError, api::typed};
 use conclave_proto::{
-    kinds::AuthKind,
+    messages::ErrorCode,
     mount_query::MountQuery,
     views::{CallerDescription, MountDescription, MountList, NamespaceList},
 };
@@ -20,6 +20,7 @@ use std::sync::{
 
 /// Each namespace takes a scan of its tokens and entities.
 const NAMESPACES_MAX: usize = 100;
+const OTHER_METHODS: &str = "Auth methods that you cannot use";
 
 pub(super) struct Inquiry {
     pub api: Api,
@@ -39,6 +40,16 @@ pub(super) struct AuthMount {
     #[serde(rename = "type")]
     pub method: String,
     pub accessor: String,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct MountSelection {
+    pub mounts: Vec<AuthMount>,
+    /// The cursor of the last role, if the selection reached its limit.
+    pub last: Option<String>,
+    /// The accessor at which a selection of userpass methods continues.
+    pub next: Option<String>,
+    sees_all_mounts: bool,
 }
 
 impl Inquiry {
@@ -141,14 +152,50 @@ impl Inquiry {
             .await
     }
 
-    /// Like [`Self::auth_mounts`], for only the userpass methods.
-    pub(super) async fn userpass_mounts(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
-        let route = MountQuery::route_for_types(|_| false, |kind| kind == AuthKind::Userpass);
-        let mut mounts = self
-            .auth_mounts_by(namespace, &route, &[("types", AuthKind::Userpass.name())])
-            .await?;
-        mounts.retain(|mount| AuthKind::parse(&mount.method) == Some(AuthKind::Userpass));
-        Ok(mounts)
+    /// The auth method of this namespace that has this accessor, if the caller can see it.
+    pub(super) async fn auth_mount_with(&self, accessor: &str) -> Result<Option<AuthMount>, TaskError> {
+        let (route, filter) = (
+            MountQuery::default().with_accessor(accessor).route(),
+            [("accessor", accessor)],
+        );
+        let mounts = self.auth_mounts_by(self.api.namespace(), &route, &filter).await?;
+        Ok(mounts.into_iter().find(|mount| mount.accessor == accessor))
+    }
+
+    /// The same for the one that contains a path.
+    pub(super) async fn auth_mount_above(&self, path: &str) -> Result<Option<AuthMount>, TaskError> {
+        let (route, filter) = (MountQuery::default().with_path(path).route(), [("path", path)]);
+        let mounts = self.auth_mounts_by(self.api.namespace(), &route, &filter).await?;
+        Ok(mounts
+            .into_iter()
+            .find(|mount| path.starts_with(&mount.path) && path != mount.path))
+    }
+
+    /// The auth methods of `api`'s namespace that a search must ask, from `role-mounts` or `user-mounts`.
+    pub(super) async fn select_mounts(
+        &self,
+        api: &Api,
+        route: &str,
+        query: &[(&str, &str)],
+    ) -> Result<MountSelection, TaskError> {
+        let data = match api.query(&format!("sys/internal/ui/{route}"), query).await {
+            Err(error) if error.is_denied() || error.code == ErrorCode::InvalidRequest => None,
+            data => data?,
+        };
+        let Some(mut selection) = data.map(parse::<MountSelection>).transpose()? else {
+            let mounts = self.auth_mounts(api.namespace()).await?;
+            return Ok(MountSelection {
+                mounts,
+                ..MountSelection::default()
+            });
+        };
+        if !selection.sees_all_mounts {
+            self.tolerate(OTHER_METHODS, api.read("sys/auth").await)?;
+        }
+        for mount in &mut selection.mounts {
+            api.namespace().clone_into(&mut mount.namespace);
+        }
+        Ok(selection)
     }
 
     /// `route` is the native one, and `filter` the same selection for `sys/auth`.
@@ -159,7 +206,7 @@ impl Inquiry {
         filter: &[(&str, &str)],
     ) -> Result<Vec<AuthMount>, TaskError> {
         let mut mounts = self.list_auth_mounts(namespace, route).await?;
-        mounts.retain(|mount| mount.namespace == namespace);
+        mounts.retain(|mount| mount.namespace == namespace && mount.path.starts_with("auth/"));
         if !self.sees_all_mounts() {
             let api = self.api.in_namespace(namespace);
             let table = match api.query("sys/auth", filter).await {
@@ -168,7 +215,7 @@ impl Inquiry {
                 table => table,
             };
             let table = table.and_then(|data| data.map(parse::<MountTable>).transpose());
-            if let Some(Some(table)) = self.tolerate("Auth methods that you cannot use", table)? {
+            if let Some(Some(table)) = self.tolerate(OTHER_METHODS, table)? {
                 let to_mount = |(path, mount): (String, Mount)| AuthMount {
                     namespace: namespace.to_owned(),
                     path: format!("auth/{path}"),
@@ -198,12 +245,9 @@ impl Inquiry {
         Ok(mounts.into_iter().map(to_mount).collect())
     }
 
-    /// Like [`Self::auth_mounts_below`], for the secrets engines that may issue certificates or credentials.
+    /// Like [`Self::auth_mounts_below`], for the secrets engines that may issue certificates.
     pub(super) async fn mounts_below(&self, namespace: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let route = MountQuery::route_for_types(
-            |kind| kind.traits().issues_certificates || kind.traits().has_external_effects,
-            |_| false,
-        );
+        let route = MountQuery::route_for_types(|kind| kind.traits().issues_certificates, |_| false);
         self.list_mounts(namespace, &route).await
     }
 

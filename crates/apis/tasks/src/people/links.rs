@@ -215,8 +215,8 @@ impl Linking {
 
     /// A login that has not been used yet, but has the name of the person's login at a removed auth method.
     async fn former_account(&self) -> Result<Option<Account>, TaskError> {
-        let mounts = self.inquiry.auth_mounts(self.inquiry.api.namespace()).await?;
-        Ok(mounts.iter().find_map(|mount| {
+        let mount = self.inquiry.auth_mount_above(&self.login).await?;
+        Ok(mount.as_ref().and_then(|mount| {
             let name = self.login.strip_prefix(&mount.path)?;
             self.account
                 .had_login_like(mount, name)
@@ -321,16 +321,13 @@ impl Linking {
 
 /// The owner of the login `auth/MOUNT/NAME`. It has no entity before its first use.
 pub(super) async fn account_at(inquiry: &Inquiry, path: &str) -> Result<Account, TaskError> {
-    let (api, mounts) = (&inquiry.api, inquiry.auth_mounts(inquiry.api.namespace()).await?);
+    let (api, mount) = (&inquiry.api, inquiry.auth_mount_above(path).await?);
     let missing = || {
         TaskError::not_found(format!(
             "there is no login {path:?}; give one as auth/MOUNT/NAME. A single sign-on account is known after its first login"
         ))
     };
-    let mount = mounts
-        .iter()
-        .find(|mount| path.starts_with(&mount.path) && path != mount.path);
-    let mount = mount.ok_or_else(missing)?;
+    let mount = mount.as_ref().ok_or_else(missing)?;
     let name = &path[mount.path.len()..];
     if let Some(account) = directory::entity_of_user(api, mount, name).await? {
         return Ok(account);

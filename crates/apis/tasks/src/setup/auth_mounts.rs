@@ -8,9 +8,11 @@ use crate::{Api, TaskError, api::typed, node::Discovery, permissions::Permission
 use conclave_proto::kinds::AuthKind;
 use conclave_vault_client::objects::{Mount, MountTable};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const TABLE_PATH: &str = "sys/auth";
+/// The length of a URL is limited.
+const PATHS_PER_REQUEST: usize = 8;
 
 /// The auth methods by path, without slashes around it.
 #[derive(Default)]
@@ -32,12 +34,38 @@ pub(crate) struct AuthMount {
 impl AuthMounts {
     /// Empty if the caller may not read them.
     pub(crate) async fn read(api: &Api, permissions: &mut Permissions) -> Result<Self, TaskError> {
-        let table: MountTable = permissions.read_as(api, TABLE_PATH).await?.unwrap_or_default();
+        Ok(Self::from_table(
+            permissions.read_as(api, TABLE_PATH).await?.unwrap_or_default(),
+        ))
+    }
+
+    /// Like [`Self::read`], for at least the methods at these paths, which are without `auth/`.
+    pub(crate) async fn read_at(
+        api: &Api,
+        permissions: &mut Permissions,
+        paths: BTreeSet<String>,
+    ) -> Result<Self, TaskError> {
+        let paths = Vec::from_iter(paths.iter().map(|path| format!("auth/{path}/")));
+        let mut table = MountTable::default();
+        for part in paths.chunks(PATHS_PER_REQUEST) {
+            let query = Vec::from_iter(part.iter().map(|path| ("path", path.as_str())));
+            match api.query(TABLE_PATH, &query).await {
+                // The caller's policy may allow the read only without parameters.
+                Err(error) if error.is_denied() => return Self::read(api, permissions).await,
+                data => table.extend(
+                    typed::<Option<MountTable>>(TABLE_PATH, data?.unwrap_or_default())?.unwrap_or_default(),
+                ),
+            }
+        }
+        Ok(Self::from_table(table))
+    }
+
+    fn from_table(table: MountTable) -> Self {
         let mounts = table.into_iter().map(|(path, view)| {
             let path = path.trim_end_matches('/');
             (path.to_owned(), AuthMount::from_view(path, view))
         });
-        Ok(Self(mounts.collect()))
+        Self(mounts.collect())
     }
 
     pub(crate) fn get(&self, path: &str) -> Option<&AuthMount> {

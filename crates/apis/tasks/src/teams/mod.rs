@@ -45,8 +45,9 @@ pub async fn remove(api: Api, request: RemoveRequest) -> Result<TaskReport, Task
 pub async fn list(api: Api, request: ListRequest) -> Result<ListPage<Team>, TaskError> {
     let mut page = status::list(&api, SetupKind::Team, request, access_of, to_team).await?;
     let mut permissions = Permissions::default();
-    let has_groups = page.items.iter().any(|team| team.settings.sso_path.is_some());
-    let mounts = providers(&api, &mut permissions, has_groups).await?;
+    let groups = page.items.iter().flat_map(|team| &team.settings.provider_groups);
+    let paths = groups.map(|group| group.auth_path.clone()).collect();
+    let mounts = AuthMounts::read_at(&api, &mut permissions, paths).await?;
     for Team { settings, status, .. } in &mut page.items {
         roster::name_small_team(&api, &mut settings.users).await?;
         let lacks_provider = settings
@@ -74,7 +75,12 @@ pub async fn show(api: Api, request: ShowRequest) -> Result<Team, TaskError> {
     } = Roster::read(&api, &setup, &settings.users).await?;
     settings.users = users;
     let mut permissions = Permissions::default();
-    let mounts = providers(&api, &mut permissions, settings.sso_path.is_some()).await?;
+    let paths = settings
+        .groups()
+        .into_iter()
+        .map(|group| group.auth_path)
+        .collect();
+    let mounts = AuthMounts::read_at(&api, &mut permissions, paths).await?;
     for group in settings.groups() {
         let lookup = unless_denied(groups::find(&api, &mounts, &group).await)?;
         let path = provider_groups::group_path(&group.auth_path, &group.name);

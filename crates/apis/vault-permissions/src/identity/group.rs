@@ -189,7 +189,7 @@ pub struct Groups {
     /// Unique in this process, so that values computed from the groups can tell when they are outdated.
     pub(crate) generation: u64,
     /// The enabled auth mounts, by accessor.
-    pub(crate) auth_mounts: HashMap<String, AuthMount>,
+    pub(crate) auth_mounts: Arc<HashMap<String, AuthMount>>,
     by_id: PathMap<Arc<Group>>,
     by_name: PathMap<Arc<Group>>,
     by_alias: HashMap<(String, String), Arc<Group>>,
@@ -245,8 +245,7 @@ impl Groups {
 
     fn add_auth_mount(&mut self, path: &str, mount: &Mount) {
         let (path, max_age) = (path.to_owned(), GroupMaxAge::read(&mount.config));
-        self.auth_mounts
-            .insert(mount.accessor.clone(), AuthMount { path, max_age });
+        Arc::make_mut(&mut self.auth_mounts).insert(mount.accessor.clone(), AuthMount { path, max_age });
     }
 
     /// An index of other groups, with the same auth mounts.
@@ -421,8 +420,7 @@ mod tests {
         // A group name counts only for the mount that reported it.
         for (mount_accessor, is_in) in [("auth_jwt_1", true), ("auth_jwt_2", false)] {
             let (path, max_age) = (String::new(), GroupMaxAge::Unlimited);
-            groups
-                .auth_mounts
+            Arc::make_mut(&mut groups.auth_mounts)
                 .insert(mount_accessor.to_owned(), AuthMount { path, max_age });
             ada.aliases = vec![Alias {
                 mount_accessor: mount_accessor.to_owned(),

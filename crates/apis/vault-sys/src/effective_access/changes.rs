@@ -14,6 +14,7 @@ use conclave_proto::{kinds::AuthKind, tasks::people::Application};
 use conclave_service::mounts::LocatedMount;
 use conclave_vault::{
     logins::role_mounts::mounts_with_policy,
+    mount_access::auth_kind,
     paths::normalize_policy_name,
     policies::visibility::{self, may},
 };
@@ -322,7 +323,7 @@ impl Affected {
         evaluator.check_time().await?;
         let (kind, directory) = visibility::role_directory(mount);
         // Mappings have several directories, which are checked for each.
-        let has_mappings = AuthKind::parse(mount.mount.engine.name()).is_some_and(AuthKind::has_mappings);
+        let has_mappings = auth_kind(mount.mount.engine).is_some_and(AuthKind::has_mappings);
         require(
             has_mappings || may(evaluator.call, Operation::List, &directory),
             DENIED,

@@ -101,12 +101,7 @@ async fn show(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 async fn preview(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let query: ChangeQuery = parse_query(&Fields::read(&body)?)?;
     // Spending a use here would take it from the change itself.
-    if call
-        .bearer
-        .token
-        .as_ref()
-        .is_some_and(|token| token.uses_left.is_some())
-    {
+    if call.bearer.has_use_limit() {
         return Ok(envelope::ok(
             &call.caller,
             &AccessChanges::unknown_because("the token has a limited number of uses"),

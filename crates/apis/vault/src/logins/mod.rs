@@ -12,7 +12,7 @@
 //! | `recheck`, `renewal_secret` | ask an external service again when a token is renewed |
 //! | `provider` | bounds the calls to that service |
 //! | `role_listing` | lists users and roles with their policies |
-//! | `role_mounts` | selects the auth mounts that a search for roles must ask |
+//! | `role_mounts`, `user_mounts` | select the auth mounts that a search for roles or users must ask |
 //! | `past_roles` | rolls that list back to a past time |
 //! | `user_search` | lists the users who have no entity |
 //! | `lockout` | user lockout after failed logins |
@@ -33,6 +33,7 @@ mod renewal;
 pub(crate) mod renewal_secret;
 mod role_listing;
 pub mod role_mounts;
+pub(crate) mod user_mounts;
 mod user_search;
 
 pub use crate::errors::into_operation_error;

@@ -16,7 +16,7 @@ use conclave_vault_policy::{Acl, Operation};
 use serde_json::json;
 
 const USERS_PER_READ: usize = 1_024;
-const ENTITIES_PATH: &str = "identity/entity/id/";
+pub(super) const ENTITIES_PATH: &str = "identity/entity/id/";
 
 /// Lists the users of a mount whose aliases are their names. With `without_entity`, `search` is text that a name must contain.
 pub async fn list_users<R: Record>(call: Call) -> Result<ApiResponse, VaultError> {

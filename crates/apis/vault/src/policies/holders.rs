@@ -14,6 +14,7 @@ use crate::{
     errors::VaultError,
     identity::holders as identity,
     logins::{HolderFilter, RoleListing, role_mounts::mounts_with_policy},
+    mount_access::auth_kind,
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
     search,
@@ -122,7 +123,6 @@ impl HolderSearch<'_> {
 
     async fn search_roles(&mut self, located_mount: &LocatedMount) -> Result<(), OperationError> {
         let (call, engine, mount) = (self.call, located_mount.mount.engine, located_mount.path.as_str());
-        let auth_kind = AuthKind::parse(engine.name());
         let (kind, directory) = visibility::role_directory(located_mount);
         let method = call.address.backends.for_engine(engine).auth;
         let Some(list) = method.and_then(|method| method.roles) else {
@@ -130,7 +130,7 @@ impl HolderSearch<'_> {
             return Ok(());
         };
         // Mappings have several directories, which are checked for each.
-        let has_mappings = auth_kind.is_some_and(AuthKind::has_mappings);
+        let has_mappings = auth_kind(engine).is_some_and(AuthKind::has_mappings);
         if self.has_use_limit() || (!has_mappings && !self.may(Operation::List, &directory)) {
             self.add_unknown(kind, Some(mount), DENIED);
             return Ok(());
@@ -295,8 +295,7 @@ impl HolderSearch<'_> {
 
     /// This route spends no use of a token, so a token with a use limit may see nothing.
     fn has_use_limit(&self) -> bool {
-        let token = self.call.bearer.token.as_ref();
-        token.is_some_and(|token| token.uses_left.is_some())
+        self.call.bearer.has_use_limit()
     }
 
     fn may(&self, operation: Operation, path: &str) -> bool {

@@ -31,6 +31,12 @@ pub fn name_ranges(call: &Call, directory: &str) -> Option<NameRanges> {
     (!acl.allows_all_reads_below(namespace, directory)).then(|| NameRanges::new(acl, namespace, directory))
 }
 
+/// Whether the caller may certainly read every name in a directory. `has_nested_names`: a name there can have a slash.
+pub(crate) fn may_read_all(call: &Call, directory: &str, has_nested_names: bool) -> bool {
+    let may_read = |name: &str| may(call, Operation::Read, &format!("{directory}{name}"));
+    name_ranges(call, directory).is_none_or(|ranges| ranges.allows_all(has_nested_names, may_read))
+}
+
 /// `kind` is `group` or `entity`. Both lists show IDs and names.
 pub fn may_list_identities(call: &Call, kind: &str) -> bool {
     let may_list = |key: &str| may(call, Operation::List, &format!("identity/{kind}/{key}/"));

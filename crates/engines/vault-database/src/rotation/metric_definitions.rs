@@ -85,8 +85,12 @@ impl Default for ReportedHealth {
 
 impl ReportedHealth {
     pub(super) fn set(&self, health: MountHealth) {
+        // Each update visits all entries, so healthy mounts have none.
         update_health(|mounts| {
-            mounts.insert(self.0, health);
+            match health.failing > 0 || health.overdue_ms > 0 {
+                true => mounts.insert(self.0, health),
+                false => mounts.remove(&self.0),
+            };
         });
     }
 }

@@ -8,7 +8,7 @@
 //! | `records` | a snapshot of one namespace's in-memory records |
 //! | `record_map` | a snapshot's map, which shares unchanged shards with earlier snapshots |
 //! | `lookup` | lookup by name, and paging of on-demand records |
-//! | `secondary_index` | finds on-demand records by keys in their contents, or in name order |
+//! | `secondary_index`, `index_entries` | find on-demand records by keys in their contents, or in name order |
 //! | `recent_writes` | tracks recent writes, so that only changed records are reread |
 //! | `computed` | indexes and compiled policies, cached across unrelated changes |
 //! | `draft` | transactions that change several records atomically |
@@ -30,6 +30,7 @@
 mod computed;
 mod draft;
 mod history_view;
+mod index_entries;
 mod lookup;
 mod offline;
 mod recent_writes;
