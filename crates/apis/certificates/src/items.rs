@@ -90,7 +90,7 @@ impl Snapshot {
         Ok((item.group == key.group && item.name == key.name).then_some(item))
     }
 
-    fn decrypt_item<T: ItemContent>(&self, record: &LeaseView) -> Result<Item<T>> {
+    pub(crate) fn decrypt_item<T: ItemContent>(&self, record: &LeaseView) -> Result<Item<T>> {
         let stored_item: StoredItem<String, T> = parse(&self.layout.decrypt(record)?)?;
         Ok(Item {
             group: stored_item.group,

@@ -13,6 +13,7 @@
 //! | `capacity` | limits on the number of records |
 //! | `certificate` | a stored certificate |
 //! | `requester` | who requested it |
+//! | `requester_search` | finding the mounts that some entities have used |
 //! | `index_key` | the key that orders and filters certificates without decrypting them |
 //! | `audit_details` | what audit entries say about a certificate |
 //! | `issuance` | the audited use of a CA key, and storing the result |
@@ -56,6 +57,7 @@ mod problems;
 mod publication;
 mod removal;
 mod requester;
+mod requester_search;
 mod restores;
 mod revocation;
 mod snapshot;
@@ -79,6 +81,7 @@ pub use problems::{IssuerSpec, LongestCertificate};
 pub use publication::{ListDraft, ListRequest, PublishedList, SignedList};
 pub use removal::{clean_up, remove_records};
 pub use requester::Requester;
+pub use requester_search::mounts_used_by;
 pub use restores::{ListSpec, SerialStatus};
 pub use revocation::{REVOCATIONS_MAX, Revocation, Revoked};
 pub use snapshot::Snapshot;

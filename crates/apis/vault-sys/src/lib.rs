@@ -13,6 +13,7 @@
 //! | `namespaces` | creates, lists and deletes namespaces |
 //! | `leases`, `revoke_prefix`, `lease_lookup`, `irrevocable_leases` | looks up, renews and revokes leases |
 //! | `token_leases` | the database and AWS accounts that some tokens obtained |
+//! | `certificate_mounts` | the PKI and SSH mounts that some entities have used |
 //! | `high_availability` | HA status and step-down |
 //! | `raft` | members, autopilot state and snapshots |
 //! | `host` | host information, metrics and counters |
@@ -30,6 +31,7 @@
 
 mod audit;
 mod capabilities;
+mod certificate_mounts;
 mod cors;
 mod effective_access;
 mod group_age;
@@ -128,7 +130,7 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
     paths.extend(plugin_catalog::routes());
     paths.extend(namespaces::routes());
     paths.extend(leases::routes());
-    paths.push(token_leases::route());
+    paths.extend([token_leases::route(), certificate_mounts::route()]);
     paths.extend(seal::routes());
     paths.extend(high_availability::routes());
     paths.extend(host::routes());

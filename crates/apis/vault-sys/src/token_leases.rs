@@ -4,26 +4,23 @@
 
 use conclave_api::{ApiResponse, query::Query};
 use conclave_cluster::model::Action;
+use conclave_effects::Effect;
 use conclave_proto::kinds::EngineKind;
 use conclave_service::{
     leases::{LeaseSelector, Token},
-    mounts::{Engine, LocatedMount},
+    mounts::Engine,
 };
 use conclave_vault::{
     call::Call,
     envelope,
     errors::VaultError,
-    mount_access::{MountAccess, MountScope},
+    mount_access::{MountAccess, MountScope, engine_kind},
     routes::{RouteOptions, RouteSpec},
     times::format_time,
 };
 use conclave_vault_policy::{Operation, Parameters, Request};
 use serde_json::{Value, json};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 const ACCESSORS_MAX: usize = 200;
 /// One more than a task lists, so that it can tell that there are too many.
@@ -45,10 +42,6 @@ static ACCOUNT_REPORTS: MountScope = MountScope {
         acl.is_none_or(|acl| acl.decide(&request).is_some_and(|decision| decision.with_sudo))
     },
 };
-
-fn engine_kind(engine: Engine) -> Option<EngineKind> {
-    EngineKind::parse(engine.name()).filter(|_| !engine.is_login())
-}
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
     let spec = RouteSpec::new(
@@ -82,48 +75,44 @@ async fn search(call: Call) -> Result<ApiResponse, VaultError> {
     effects.sort_by(|effect, other| effect.name.cmp(&other.name));
 
     let (mut reports, mut has_aws) = (Vec::new(), false);
-    for namespace in iter::once(top.clone()).chain(app.mounts.namespaces(top, deadline).await?) {
-        let sees_all_mounts = call.bearer.may_audit_or_operate();
-        let access = MountAccess::new(&call, &namespace, &ACCOUNT_REPORTS, sees_all_mounts).await?;
-        let mut accounts_by_accessor = BTreeMap::<&str, Vec<Value>>::new();
-        for effect in effects
-            .iter()
-            .filter(|effect| *effect.namespace_home() == namespace.home)
-        {
-            let accounts = accounts_by_accessor.entry(effect.accessor()).or_default();
-            if accounts.len() < ACCOUNTS_PER_MOUNT_MAX {
-                accounts.push(json!({
-                    "username": effect.name,
-                    "lease_id": effect.lease_id,
-                    "obtained_by": effect.obtained_by,
-                    "expire_time": effect.expires_ms.map(format_time),
-                }));
-            }
-        }
-        let open_mounts = accounts_by_accessor
-            .keys()
-            .filter_map(|accessor| access.open_mount(accessor));
-        let mounts = access.with_restricted(open_mounts.cloned());
-        let is_aws = |engine: Engine| engine_kind(engine) == Some(EngineKind::Aws);
-        let is_open = |mount: &Arc<LocatedMount>| access.open_mount(&mount.mount.accessor).is_some();
-        has_aws = has_aws
-            || mounts.iter().any(|mount| is_aws(mount.mount.engine))
-            || app
-                .mounts
-                .of_type(&namespace, is_aws, deadline)
-                .await?
-                .iter()
-                .any(is_open);
-        for mount in &mounts {
-            // One use of a token does not stand for several reports.
-            let accounts = accounts_by_accessor.remove(mount.mount.accessor.as_str());
-            let accounts = accounts.filter(|_| is_open(mount) && !call.bearer.has_use_limit());
-            reports
-                .push(json!({ "namespace": namespace.path.as_str(), "path": mount.path, "users": accounts }));
-        }
+    let is_aws = |engine: Engine| engine_kind(engine) == Some(EngineKind::Aws);
+    for access in MountAccess::in_each_namespace(&call, &ACCOUNT_REPORTS).await? {
+        reports.extend(reports_of(&call, &access, &effects));
+        let mounts = access.with_restricted(access.open_mounts(&call, is_aws).await?);
+        has_aws |= mounts.iter().any(|mount| is_aws(mount.mount.engine));
     }
     Ok(envelope::ok(
         &call.caller,
         &json!({ "mounts": reports, "has_aws": has_aws }),
     ))
+}
+
+/// One for each restricted mount of a namespace, and for each open one with some of these accounts.
+fn reports_of(call: &Call, access: &MountAccess, effects: &[Effect]) -> Vec<Value> {
+    let mut accounts_by_accessor = BTreeMap::<&str, Vec<Value>>::new();
+    for effect in effects {
+        if *effect.namespace_home() != access.namespace.home || access.open_mount(effect.accessor()).is_none()
+        {
+            continue;
+        }
+        let accounts = accounts_by_accessor.entry(effect.accessor()).or_default();
+        if accounts.len() < ACCOUNTS_PER_MOUNT_MAX {
+            accounts.push(json!({
+                "username": effect.name,
+                "lease_id": effect.lease_id,
+                "obtained_by": effect.obtained_by,
+                "expire_time": effect.expires_ms.map(format_time),
+            }));
+        }
+    }
+    let open_mounts = accounts_by_accessor
+        .keys()
+        .filter_map(|accessor| access.open_mount(accessor));
+    let mounts = access.with_restricted(open_mounts.cloned());
+    Vec::from_iter(mounts.iter().map(|mount| {
+        // One use of a token does not stand for several reports.
+        let accounts = accounts_by_accessor.remove(mount.mount.accessor.as_str());
+        let accounts = accounts.filter(|_| !call.bearer.has_use_limit());
+        json!({ "namespace": access.namespace.path.as_str(), "path": mount.path, "users": accounts })
+    }))
 }

@@ -4,7 +4,7 @@
 //! own routes without revealing anything new. The others are *restricted*, and must be asked whatever they contain.
 
 use crate::call::Call;
-use conclave_proto::kinds::AuthKind;
+use conclave_proto::kinds::{AuthKind, EngineKind};
 use conclave_service::{
     mounts::{Engine, LocatedMount, MountMap, Namespace},
     operations::OperationError,
@@ -37,6 +37,7 @@ pub struct MountScope {
 /// The mounts of a scope in one namespace.
 pub struct MountAccess {
     scope: &'static MountScope,
+    pub namespace: Namespace,
     pub(crate) by_accessor: Arc<MountMap>,
     division: Arc<Division>,
 }
@@ -111,10 +112,24 @@ impl MountAccess {
             };
             return Ok(Self {
                 scope,
+                namespace: namespace.clone(),
                 by_accessor,
                 division,
             });
         }
+    }
+
+    /// One for the request's namespace, and one for each below it. Only `audit` and `operate` show all their mounts.
+    pub async fn in_each_namespace(
+        call: &Call,
+        scope: &'static MountScope,
+    ) -> Result<Vec<Self>, OperationError> {
+        let (top, mut all) = (&call.address.namespace, Vec::new());
+        let descendants = call.app.mounts.namespaces(top, call.deadline()).await?;
+        for namespace in [top].into_iter().chain(&descendants) {
+            all.push(Self::new(call, namespace, scope, call.bearer.may_audit_or_operate()).await?);
+        }
+        Ok(all)
     }
 
     /// The mount with this accessor, if it is open.
@@ -122,6 +137,22 @@ impl MountAccess {
         let is_open = self.division.is_open_by_default != self.division.exceptions.contains(accessor);
         let mount = self.by_accessor.get(accessor);
         mount.filter(|mount| is_open && self.scope.contains(mount))
+    }
+
+    /// The open mounts of the types that `is_match` selects, in path order.
+    pub async fn open_mounts(
+        &self,
+        call: &Call,
+        is_match: impl Fn(Engine) -> bool,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        let is_match = |engine: Engine| self.may_have_open_mounts() && is_match(engine);
+        let mounts = call
+            .app
+            .mounts
+            .of_type(&self.namespace, is_match, call.deadline());
+        let mut mounts = mounts.await?;
+        mounts.retain(|mount| self.open_mount(&mount.mount.accessor).is_some());
+        Ok(mounts)
     }
 
     pub fn may_have_open_mounts(&self) -> bool {
@@ -213,4 +244,9 @@ impl MountScope {
 /// The kind of an auth method that this version knows.
 pub fn auth_kind(engine: Engine) -> Option<AuthKind> {
     AuthKind::parse(engine.name()).filter(|_| engine.is_login())
+}
+
+/// The kind of a secrets engine that this version knows.
+pub fn engine_kind(engine: Engine) -> Option<EngineKind> {
+    EngineKind::parse(engine.name()).filter(|_| !engine.is_login())
 }

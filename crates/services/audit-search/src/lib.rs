@@ -12,6 +12,7 @@
 //! | `path_history` | when a mount had a path |
 //! | `caller` | the filters on identity and principal |
 //! | `selector` | a resolved selection, and the test whether an entry matches it |
+//! | `exact_names` | looks up the secrets that it names exactly |
 //! | `scan` | the scan over one snapshot, and its coverage |
 //! | `gaps` | what a result cannot know |
 //! | `read_windows` | counted reads at the start and end of a period |
@@ -32,6 +33,7 @@ mod archive;
 mod bundle;
 mod caller;
 mod entry_mount;
+mod exact_names;
 mod gaps;
 mod histogram;
 mod live;

@@ -2,6 +2,7 @@
 
 use crate::{
     caller::{IdentityFilter, PrincipalFilter},
+    exact_names::ExactNames,
     gaps::may_be_aggregated,
     location_index::store_key,
     mounts::namespace_path,
@@ -18,8 +19,8 @@ use std::{collections::HashSet, sync::OnceLock};
 pub(crate) struct Prefilter<'a> {
     selector: &'a Selector,
     keyring: &'a Keyring,
-    /// The selected name keys, if the secret is named exactly.
-    pub(crate) names: Option<HashSet<NameKey>>,
+    /// The selected names, if the secret is named exactly.
+    pub(crate) names: Option<ExactNames>,
     /// The selected principals, if they are named exactly.
     pub(crate) principals: Option<HashSet<NameHmac>>,
     /// The principal that the identity filter names.
@@ -42,12 +43,11 @@ enum StoreHashes {
 const REMEMBERED_MAX: usize = 200_000;
 
 impl<'a> Prefilter<'a> {
-    pub(crate) fn new(selector: &'a Selector, keyring: &'a Keyring) -> Self {
-        let names = selector.exact_secrets();
+    pub(crate) fn new(selector: &'a Selector, keyring: &'a Keyring, names: Option<ExactNames>) -> Self {
         Self {
             selector,
             keyring,
-            names: names.map(|names| names.iter().map(|name| keyring.name_key(name)).collect()),
+            names,
             principals: match &selector.principal {
                 Some(PrincipalFilter::OneOf(principals)) => Some(
                     principals
@@ -170,7 +170,7 @@ impl<'a> Prefilter<'a> {
     fn key_match(&self, record: &AuditRecord) -> KeyMatch {
         let names = self.names.as_ref().zip(record.place);
         KeyMatch {
-            location: names.is_some_and(|(names, key)| names.contains(&key)),
+            location: names.is_some_and(|(names, key)| names.keys.contains(&key)),
             principal: self
                 .principals
                 .as_ref()

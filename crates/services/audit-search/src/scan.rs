@@ -6,6 +6,7 @@
 use crate::{
     archive::{ArchivePart, ArchivePlan, ArchiveReader, LiveStart, report_unreadable},
     caller::{IdentityFilter, creation_filter, principal_of_accessor},
+    exact_names::ExactNames,
     gaps,
     live::{FILTERS_MAX, LiveCandidates},
     location_index::{LocationIndex, LocationIndexes, store_key},
@@ -209,10 +210,16 @@ impl LogSnapshot {
         skips_done: bool,
     ) -> Result<ScanResult, OperationError> {
         let end_of_log = if options.newest_first { LAST_KEY } else { FIRST_KEY };
+        let names = ExactNames::look_up(self, selector)?;
+        let mut notices = selector.notices.clone();
+        if options.cursor.is_none() {
+            notices.extend(secret_history::notices(self, selector, names.as_ref())?);
+            notices.extend(selector.read_window_notice());
+        }
         let mut scan = Scan {
             log: self,
             selector,
-            prefilter: Prefilter::new(selector, &self.keyring),
+            prefilter: Prefilter::new(selector, &self.keyring, names),
             newest_first: options.newest_first,
             start: options.cursor.unwrap_or(end_of_log),
             stop_at: options.time_limit.map(|limit| Instant::now() + limit),
@@ -226,11 +233,7 @@ impl LogSnapshot {
             has_read_counts: false,
             coverage: AuditCoverage::default(),
         };
-        scan.coverage.notices.clone_from(&selector.notices);
-        if options.cursor.is_none() {
-            scan.coverage.notices.extend(self.history_notices(selector)?);
-            scan.coverage.notices.extend(selector.read_window_notice());
-        }
+        scan.coverage.notices = notices;
         for gap in gaps::of_selector(self, selector)? {
             scan.coverage.add_gap(gap);
         }
@@ -242,7 +245,7 @@ impl LogSnapshot {
     /// Says whether the secret that a selector names exactly was renamed, was deleted or never existed. A scan's coverage
     /// includes these notices. This blocks.
     pub fn history_notices(&self, selector: &Selector) -> io::Result<Vec<String>> {
-        secret_history::notices(self, selector)
+        secret_history::notices(self, selector, ExactNames::look_up(self, selector)?.as_ref())
     }
 
     pub(crate) fn decrypt(&self, records: &[(AuditKey, AuditRecord)]) -> io::Result<Vec<AuditEntry>> {
@@ -515,13 +518,13 @@ impl Scan<'_> {
                 });
             }
         }
-        let names = self.prefilter.names.as_ref();
+        let names = self.prefilter.names.as_ref().map(|names| &names.used);
         let Some(names) = names.filter(|names| names.len() * filters.len() <= FILTERS_MAX) else {
             return Ok(filters);
         };
         let by_name = names.iter().flat_map(|name| {
             filters.iter().map(move |filter| AuditFilter {
-                place: Some(*name),
+                place: Some(name.key),
                 ..filter.clone()
             })
         });

@@ -1,7 +1,11 @@
 //! Notices about a secret that was renamed, was deleted or never existed. Entries are found by the name that a secret had
 //! at the time, so without these a result could look complete.
 
-use crate::{scan::LogSnapshot, selector::Selector};
+use crate::{
+    exact_names::{ExactNames, UsedName},
+    scan::LogSnapshot,
+    selector::Selector,
+};
 use conclave_audit::format_time_ms;
 use conclave_cluster::{
     model::{Action, OutcomeKind, SecretId},
@@ -16,35 +20,33 @@ const RENAMES_MAX: usize = 2000;
 const NAMES_MAX: usize = 16;
 
 /// The notices about the secret that a selector names exactly.
-pub(crate) fn notices(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<String>> {
-    let names = selector.exact_secrets().unwrap_or_default();
-    let (mut notices, mut used_names) = (Vec::new(), 0);
+pub(crate) fn notices(
+    log: &LogSnapshot,
+    selector: &Selector,
+    names: Option<&ExactNames>,
+) -> io::Result<Vec<String>> {
+    let Some(names) = names else {
+        return Ok(Vec::new());
+    };
+    let mut notices = Vec::new();
     // The CLI looks up both meanings of a name with a mount, so the other one has entries without ever being a secret.
-    let mut has_existing_meaning = false;
-    for name in names.iter().filter(|_| selector.has_secret_path()) {
-        let row = log.view.name_key_secrets(&log.keyring.name_key(name))?;
-        has_existing_meaning |= row.is_some_and(|row| row.secret.is_some());
-    }
-    for name in &names {
-        let row = log.view.name_key_secrets(&log.keyring.name_key(name))?;
-        let Some(row) = row.filter(|_| used_names < NAMES_MAX) else {
-            continue;
-        };
-        used_names += 1;
+    let has_existing_meaning =
+        selector.has_secret_path() && names.used.iter().any(|name| name.secret.is_some());
+    for UsedName { name, secret, .. } in names.used.iter().take(NAMES_MAX) {
         let path = selector.mounts.printed_name_of(name);
         notices.extend(later_names(log, selector, name)?);
-        match row.secret {
-            Some(secret) => notices.extend(earlier_names(log, selector, name, secret)?),
+        match secret {
+            Some(secret) => notices.extend(earlier_names(log, selector, name, *secret)?),
             None if has_existing_meaning => {}
             None => notices.push(format!("no secret exists at {path} now")),
         }
     }
-    let Some(name) = names.first() else {
+    let Some(name) = &names.first else {
         return Ok(notices);
     };
     if name.name.as_str().ends_with('/') {
         notices.push("the secrets in this directory are not included; add * to select them".to_owned());
-    } else if used_names == 0 {
+    } else if names.used.is_empty() {
         notices.push(format!(
             "no secret named {:?} has ever been used in the selected mounts",
             name.name.as_str()

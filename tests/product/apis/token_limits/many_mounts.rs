@@ -128,6 +128,100 @@ async fn unrelated_mounts_add_nothing_to_a_search_for_people_or_applications() {
     assert!(find().await["unknown"].to_string().contains("auth/u8/"));
 }
 
+/// Mounts a CA with the role `web`.
+async fn add_ca(root: &Vault, mount: &str) {
+    write(root, &format!("sys/mounts/{mount}"), json!({"type": "pki"})).await;
+    let ca = json!({"common_name": mount, "key_type": "ec", "ttl": "48h"});
+    write(root, &format!("{mount}/root/generate/internal"), ca).await;
+    let role = json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"});
+    write(root, &format!("{mount}/roles/web"), role).await;
+}
+
+#[tokio::test]
+async fn unrelated_mounts_add_nothing_to_an_offboarding() {
+    let (cluster, root) = start().await;
+    let add = async |number: usize| {
+        for (path, kind) in [
+            ("auth/a", "approle"),
+            ("auth/j", "jwt"),
+            ("mounts/p", "pki"),
+            ("mounts/s", "ssh"),
+        ] {
+            write(&root, &format!("sys/{path}{number}"), json!({"type": kind})).await;
+        }
+        write(&root, &format!("auth/a{number}/role/web"), json!({})).await;
+        let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "ci",
+            "alias_metadata": {"conclave_app": "web"}});
+        write(&root, &format!("auth/j{number}/role/web"), role).await;
+    };
+    add(0).await;
+    write(&root, "sys/auth/staff", json!({"type": "jwt"})).await;
+    let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "ada"});
+    write(&root, "auth/staff/role/all", role).await;
+    write(&root, "sys/auth/u", json!({"type": "userpass"})).await;
+    root.write_policy(
+        "all",
+        r#"path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }"#,
+    )
+    .await;
+    write(
+        &root,
+        "auth/u/users/ada",
+        json!({"password": "a-password", "policies": "all"}),
+    )
+    .await;
+    let login = root
+        .post("auth/u/login/ada", json!({"password": "a-password"}))
+        .await;
+    let ada = root.with(&text(&login.expect(200).json()["auth"]["client_token"]));
+    for mount in ["own", "acme", "foreign"] {
+        add_ca(&root, mount).await;
+    }
+    write(&ada, "own/issue/web", json!({"common_name": "a.example"})).await;
+    write(&root, "foreign/issue/web", json!({"common_name": "b.example"})).await;
+    write(&ada, "acme/acme/new-eab", json!({})).await;
+    write(&ada, "auth/a0/role/web/secret-id", json!({})).await;
+    let hiding_rule = r#"path "foreign/certs" { capabilities = ["deny"] }"#;
+    root.write_policy("hiding", hiding_rule).await;
+    let (administrator, _) = root.create_token(json!({"policies": ["all"]})).await;
+    let (restricted, _) = root.create_token(json!({"policies": ["all", "hiding"]})).await;
+
+    let plan = async |caller: &Vault| {
+        let request = json!({"person": "ada", "dry_run": true});
+        let (plan, entry_count) = measure(&cluster, task(caller, "people/offboard", &request)).await;
+        assert_eq!(
+            Vec::from_iter(column(&plan["open_questions"], "id")),
+            ["auth/staff/"]
+        );
+        (plan, entry_count)
+    };
+    let mut baselines = Vec::new();
+    for (caller, expected_kinds, is_hidden) in [
+        (&root, &["acme-key", "certificate", "secret-id"][..], false),
+        (&administrator, &["acme-key", "certificate"], false),
+        (&restricted, &["acme-key", "certificate"], true),
+    ] {
+        let (plan, entry_count) = plan(caller).await;
+        let kinds = Vec::from_iter(column(&plan["created"], "kind"));
+        assert_eq!(kinds, expected_kinds, "{plan}");
+        assert_eq!(
+            plan["unknown"].to_string().contains("foreign/"),
+            is_hidden,
+            "{plan}"
+        );
+        baselines.push((caller, plan, entry_count));
+    }
+    stream::iter(1..MOUNT_COUNT).for_each_concurrent(8, add).await;
+    for (caller, baseline, baseline_count) in baselines {
+        let (plan, entry_count) = plan(caller).await;
+        assert_eq!(column(&plan["created"], "id"), column(&baseline["created"], "id"));
+        assert!(
+            entry_count <= baseline_count + SLACK_ENTRIES,
+            "{baseline_count} entries, then {entry_count}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_search_for_holders_skips_the_mounts_without_one_for_any_policy_and_wildcard() {
     let (cluster, root) = start().await;

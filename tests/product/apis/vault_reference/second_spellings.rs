@@ -59,7 +59,7 @@ const ROOT_ONLY: [(&str, &str); 7] = [
 ];
 
 /// The other routes that the OpenAPI document of a development Vault lacks.
-const WITHOUT_EQUIVALENT: [&str; 36] = [
+const WITHOUT_EQUIVALENT: [&str; 38] = [
     // They take no token.
     "auth/jwt/oidc/poll",
     "identity/oidc/provider/{}/check",
@@ -86,7 +86,9 @@ const WITHOUT_EQUIVALENT: [&str; 36] = [
     "sys/import-blocks/remove",
     "sys/internal/counters/tokens",
     "sys/internal/ui/access-changes",
+    "sys/internal/ui/certificate-mounts",
     "sys/internal/ui/effective-access",
+    "sys/internal/ui/people-mounts",
     "sys/internal/ui/policy-holders/{}",
     "sys/internal/ui/role-mounts",
     "sys/internal/ui/token-leases",

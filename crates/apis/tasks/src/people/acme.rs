@@ -4,7 +4,7 @@
 //! unwrapped.
 
 use super::{
-    certificates::full_path,
+    certificates::{IssuingMount, full_path},
     directory::Account,
     inquiry::{Inquiry, parse, time_ms},
 };
@@ -12,7 +12,6 @@ use crate::{Api, TaskError};
 use conclave_proto::{
     reports::{ExposureKind, ExposureRow},
     tasks::people::{CREATED_MAX, Credential, CredentialKind, LastUse},
-    views::MountDescription,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -80,7 +79,7 @@ struct Owner<'a> {
 pub(super) async fn created_by(
     inquiry: &Inquiry,
     account: &Account,
-    mounts: &[MountDescription],
+    mounts: &BTreeMap<String, IssuingMount>,
     rows: &[ExposureRow],
 ) -> Result<Vec<(Credential, AcmeCredential)>, TaskError> {
     let owner = Owner {
@@ -88,7 +87,7 @@ pub(super) async fn created_by(
         audited_keys: rows.iter().filter_map(audited_key).collect(),
     };
     let mut credentials = Vec::new();
-    for mount in mounts {
+    for mount in mounts.values() {
         if mount.kind == "pki" {
             for list in &LISTS {
                 credentials.extend(search(inquiry, &owner, mount, list).await?);
@@ -99,7 +98,7 @@ pub(super) async fn created_by(
 }
 
 /// The ID of the binding key whose creation a row reports, and the principal that created it.
-fn audited_key(row: &ExposureRow) -> Option<(&str, &str)> {
+pub(super) fn audited_key(row: &ExposureRow) -> Option<(&str, &str)> {
     let detail = row
         .detail
         .as_deref()
@@ -114,7 +113,7 @@ fn audited_key(row: &ExposureRow) -> Option<(&str, &str)> {
 async fn search(
     inquiry: &Inquiry,
     owner: &Owner<'_>,
-    mount: &MountDescription,
+    mount: &IssuingMount,
     list: &List,
 ) -> Result<Vec<(Credential, AcmeCredential)>, TaskError> {
     let mount_path = full_path(&mount.namespace, &mount.path);

@@ -199,16 +199,15 @@ impl Search<'_> {
                 ),
             );
         }
-        let mounts = self.inquiry.auth_mounts(api.namespace()).await?;
         let (mut person_ids, mut group_ids) = (Vec::new(), Vec::new());
         for holder in holders.holders {
-            let mount = mounts
-                .iter()
-                .find(|mount| Some(&mount.path) == holder.mount.as_ref());
-            match holder.kind.as_str() {
-                "entity" => person_ids.extend(holder.id),
-                "group" => group_ids.extend(holder.id),
-                "user" => person_ids.extend(mount.map(|mount| format!("{}/{}", mount.accessor, holder.name))),
+            match (holder.kind.as_str(), holder.mount) {
+                ("entity", _) => person_ids.extend(holder.id),
+                ("group", _) => group_ids.extend(holder.id),
+                ("user", Some(path)) => {
+                    let mount = self.inquiry.auth_mount_above(&format!("{path}users/")).await?;
+                    person_ids.extend(mount.map(|mount| format!("{}/{}", mount.accessor, holder.name)));
+                }
                 _ => {}
             }
         }

@@ -4,6 +4,7 @@
 //! credential that they gave away or unwrapped.
 
 use super::{
+    acme,
     directory::Account,
     inquiry::{Inquiry, parse, time_ms},
 };
@@ -11,13 +12,14 @@ use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
     certificates::{InventoryEntry, InventoryPage},
     kinds::EngineKind,
+    mount_query::MountQuery,
     reports::ExposureRow,
     tasks::people::{CREATED_MAX, Credential, CredentialKind, LastUse},
-    views::MountDescription,
 };
 use conclave_types::shell::{namespace_option, shell_word};
+use serde::Deserialize;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Each page scans a part of the mount, whatever it finds.
 const PAGES_MAX: usize = 300;
@@ -33,15 +35,64 @@ pub(super) struct IssuedCertificate {
     pub is_own_ssh_login: bool,
 }
 
-/// The PKI and SSH mounts to search.
-pub(super) async fn mounts(inquiry: &Inquiry) -> Result<Vec<MountDescription>, TaskError> {
+/// A PKI or SSH mount.
+#[derive(Deserialize)]
+pub(super) struct IssuingMount {
+    pub namespace: String,
+    pub path: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+}
+
+#[derive(Default, Deserialize)]
+struct MountSelection {
+    mounts: Vec<IssuingMount>,
+}
+
+/// The mounts to search, by full path: those that their entities may have used, and those of their exposure report's `rows`.
+pub(super) async fn mounts(
+    inquiry: &Inquiry,
+    account: &Account,
+    rows: &[ExposureRow],
+) -> Result<BTreeMap<String, IssuingMount>, TaskError> {
     const SUBJECT: &str = "Their ACME binding keys, ACME accounts and certificates";
-    let mounts = inquiry.mounts_below(inquiry.api.namespace()).await;
-    let mut mounts = inquiry.tolerate(SUBJECT, mounts)?.unwrap_or_default();
+    let query = Vec::from_iter(account.entity_ids.iter().map(|id| ("entity", id.as_str())));
+    let data = inquiry
+        .api
+        .query("sys/internal/ui/certificate-mounts", &query)
+        .await;
+    let selection = data.and_then(|data| parse::<MountSelection>(data.unwrap_or_default()));
+    let mut mounts = inquiry.tolerate(SUBJECT, selection)?.unwrap_or_default().mounts;
     if !inquiry.sees_all_mounts() {
         inquiry.note(
             SUBJECT,
             "without audit or operate, only the PKI and SSH mounts that your policies name were searched",
+        );
+    }
+    let (namespace, mut paths) = (inquiry.api.namespace(), BTreeSet::new());
+    for row in rows {
+        if row.detail.as_deref().and_then(audited_certificate).is_some() || acme::audited_key(row).is_some() {
+            paths.extend(
+                row.path
+                    .as_deref()
+                    .and_then(|path| path.strip_prefix(&full_path(namespace, ""))),
+            );
+        }
+    }
+    for path in paths {
+        let list = inquiry
+            .list_mounts(namespace, &MountQuery::default().with_path(path).route())
+            .await;
+        mounts.extend(
+            inquiry
+                .tolerate(SUBJECT, list)?
+                .into_iter()
+                .flatten()
+                .map(|mount| IssuingMount {
+                    namespace: mount.namespace,
+                    path: mount.path,
+                    kind: mount.kind,
+                }),
         );
     }
     mounts.retain(|mount| match EngineKind::parse(&mount.kind) {
@@ -52,18 +103,24 @@ pub(super) async fn mounts(inquiry: &Inquiry) -> Result<Vec<MountDescription>, T
             false
         }
     });
-    Ok(mounts)
+    let with_path = |mount: IssuingMount| (full_path(&mount.namespace, &mount.path), mount);
+    Ok(mounts.into_iter().map(with_path).collect())
+}
+
+/// The serial number and the subject in the detail of a certificate's row.
+fn audited_certificate(detail: &str) -> Option<(&str, &str)> {
+    detail.strip_prefix("certificate ")?.split_once(' ')
 }
 
 /// `rows` are those of the exposure report's credentials that may be valid, each with its detail.
 pub(super) async fn obtained_by(
     inquiry: &Inquiry,
     account: &Account,
-    mounts: &[MountDescription],
+    mounts: &BTreeMap<String, IssuingMount>,
     rows: &[(&str, &ExposureRow)],
 ) -> Result<Vec<(Credential, IssuedCertificate)>, TaskError> {
     let mut certificates = BTreeMap::new();
-    for mount in mounts {
+    for mount in mounts.values() {
         for entry in inventory(inquiry, account, mount).await? {
             let mut certificate = IssuedCertificate::new(mount, &entry.serial_number);
             certificate.is_own_ssh_login = entry.kind.as_deref() == Some("ssh-user")
@@ -76,17 +133,11 @@ pub(super) async fn obtained_by(
         }
     }
     for (detail, row) in rows {
-        let Some((serial, subject)) = detail
-            .strip_prefix("certificate ")
-            .and_then(|rest| rest.split_once(' '))
-        else {
+        let Some((serial, subject)) = audited_certificate(detail) else {
             continue;
         };
         let path = row.path.as_deref().unwrap_or_default();
-        let Some(mount) = mounts
-            .iter()
-            .find(|mount| full_path(&mount.namespace, &mount.path) == path)
-        else {
+        let Some(mount) = mounts.get(path) else {
             let reason = "that mount is removed, or is not in this namespace or one below it; the exposure report lists them";
             inquiry.note(&format!("Their certificates from {path}"), reason);
             continue;
@@ -111,7 +162,7 @@ pub(super) async fn obtained_by(
 async fn inventory(
     inquiry: &Inquiry,
     account: &Account,
-    mount: &MountDescription,
+    mount: &IssuingMount,
 ) -> Result<Vec<InventoryEntry>, TaskError> {
     let subject = format!(
         "Their certificates from {}",
@@ -155,7 +206,7 @@ async fn inventory(
 }
 
 impl IssuedCertificate {
-    fn new(mount: &MountDescription, serial: &str) -> Self {
+    fn new(mount: &IssuingMount, serial: &str) -> Self {
         Self {
             namespace: mount.namespace.clone(),
             mount: mount.path.clone(),

@@ -8,9 +8,9 @@ use super::{
     activity,
     certificates::{self, IssuedCertificate},
     directory::Account,
-    inquiry::{AuthMount, Inquiry, has_credential_ended},
+    inquiry::{Inquiry, has_credential_ended},
     passwords::{self, UserPassword},
-    secret_ids::{self, SecretId},
+    secret_ids::{self, SecretId, SecretIdLocator},
     tokens::{self, Holder, Token},
 };
 use crate::{Api, TaskError};
@@ -79,19 +79,16 @@ impl<'a> Inventory<'a> {
         };
         inventory.add_tokens().await?;
         if !rows.is_empty() {
-            let mounts = inquiry
-                .tolerate("Auth methods", inquiry.auth_mounts_below("").await)?
-                .unwrap_or_default();
             inventory.add_audited_tokens(rows).await?;
-            inventory.add_secret_ids(rows, &mounts).await?;
-            for password in passwords::known_to(inquiry, account, rows, &mounts).await? {
+            inventory.add_secret_ids(rows).await?;
+            for password in passwords::known_to(inquiry, account, rows).await? {
                 inventory.add(password.to_credential(), Target::Password(password));
             }
         }
         let valid_rows: Vec<_> = credential_rows(rows)
             .filter(|(_, row)| may_be_valid(row))
             .collect();
-        let issuing_mounts = certificates::mounts(inquiry).await?;
+        let issuing_mounts = certificates::mounts(inquiry, account, rows).await?;
         for (credential, target) in acme::created_by(inquiry, account, &issuing_mounts, rows).await? {
             inventory.add(credential, Target::Acme(target));
         }
@@ -250,8 +247,8 @@ impl<'a> Inventory<'a> {
     }
 
     /// Adds the secret IDs that are valid, or whose logins still have valid tokens.
-    async fn add_secret_ids(&mut self, rows: &[ExposureRow], mounts: &[AuthMount]) -> Result<(), TaskError> {
-        const SUBJECT: &str = "Secret IDs";
+    async fn add_secret_ids(&mut self, rows: &[ExposureRow]) -> Result<(), TaskError> {
+        const SUBJECT: &str = secret_ids::SUBJECT;
         let inquiry = self.inquiry;
         let mut names: Vec<(&str, &ExposureRow)> = credential_rows(rows)
             .filter_map(|(name, row)| Some((name.strip_prefix("secret-id ")?, row)))
@@ -266,24 +263,17 @@ impl<'a> Inventory<'a> {
             );
             names.truncate(LOOKUPS_MAX);
         }
-        let (mut found, mut lookups) = (Vec::new(), BTreeMap::new());
+        let (mut locator, mut found, mut lookups) =
+            (SecretIdLocator::new(inquiry), Vec::new(), BTreeMap::new());
         for (name, row) in names {
-            let mut locations = SecretId::locations(name, mounts);
-            let mut index = 0;
-            while may_be_valid(row) && index < locations.len() {
-                let secret_id = &locations[index];
-                let lookup = inquiry.tolerate(SUBJECT, secret_id.look_up(&inquiry.api).await)?;
-                if let Some(credential) = lookup.unwrap_or_else(|| Some(secret_id.to_credential())) {
-                    lookups.insert(secret_id.accessor.clone(), credential);
-                    locations.swap(0, index);
-                    break;
-                }
-                index += 1;
-            }
-            if row.credential_status == Some(CredentialStatus::Valid) && index == locations.len() {
+            let (secret_id, lookup) = locator.locate(name, may_be_valid(row)).await?;
+            if row.credential_status == Some(CredentialStatus::Valid) && lookup.is_none() {
                 inquiry.note(SUBJECT, &format!("the mount of {name} was not found"));
             }
-            found.extend(locations.into_iter().next());
+            if let Some(secret_id) = secret_id {
+                lookups.extend(lookup.map(|credential| (secret_id.accessor.clone(), credential)));
+                found.push(secret_id);
+            }
         }
         let mut tokens = secret_ids::tokens_of(inquiry, &found).await?;
         for secret_id in found {

@@ -1,7 +1,9 @@
 //! The reads of one task. Most may fail without failing the task, whose result then says what is unknown.
 
+use super::directory::USERPASS;
 use crate::{Api, TaskError, api::typed};
 use conclave_proto::{
+    kinds::AuthKind,
     messages::ErrorCode,
     mount_query::MountQuery,
     views::{CallerDescription, MountDescription, MountList, NamespaceList},
@@ -40,6 +42,9 @@ pub(super) struct AuthMount {
     #[serde(rename = "type")]
     pub method: String,
     pub accessor: String,
+    /// Only a list of `mounts/list` has them.
+    #[serde(default)]
+    pub former_paths: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -147,9 +152,18 @@ impl Inquiry {
     }
 
     /// The auth methods of a namespace that the caller can see, by path.
-    pub(super) async fn auth_mounts(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
+    async fn auth_mounts(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
         self.auth_mounts_by(namespace, MountQuery::AUTH_METHODS_ROUTE, &[])
             .await
+    }
+
+    /// This namespace's userpass methods that the caller can see.
+    pub(super) async fn userpass_mounts(&self) -> Result<Vec<AuthMount>, TaskError> {
+        let route = MountQuery::route_for_types(|_| false, |kind| kind == AuthKind::Userpass);
+        let filter = [("types", USERPASS)];
+        let mut mounts = self.auth_mounts_by(self.api.namespace(), &route, &filter).await?;
+        mounts.retain(|mount| mount.method == USERPASS);
+        Ok(mounts)
     }
 
     /// The auth method of this namespace that has this accessor, if the caller can see it.
@@ -171,7 +185,7 @@ impl Inquiry {
             .find(|mount| path.starts_with(&mount.path) && path != mount.path))
     }
 
-    /// The auth methods of `api`'s namespace that a search must ask, from `role-mounts` or `user-mounts`.
+    /// The auth methods of `api`'s namespace that a search must ask, from a route such as `role-mounts`.
     pub(super) async fn select_mounts(
         &self,
         api: &Api,
@@ -221,6 +235,7 @@ impl Inquiry {
                     path: format!("auth/{path}"),
                     method: mount.kind,
                     accessor: mount.accessor,
+                    former_paths: Vec::new(),
                 };
                 mounts = table.into_iter().map(to_mount).collect();
             }
@@ -228,32 +243,32 @@ impl Inquiry {
         Ok(mounts)
     }
 
-    /// The auth methods at or below a namespace in which the caller has a permission; with `audit` or `operate`, all.
-    pub(super) async fn auth_mounts_below(&self, namespace: &str) -> Result<Vec<AuthMount>, TaskError> {
-        self.list_auth_mounts(namespace, MountQuery::AUTH_METHODS_ROUTE)
-            .await
+    /// The mounts at or below a namespace that the route of a [`MountQuery`] lists: those in which the caller has a
+    /// permission, or with `audit` or `operate` all.
+    pub(super) async fn list_mounts(
+        &self,
+        namespace: &str,
+        route: &str,
+    ) -> Result<Vec<MountDescription>, TaskError> {
+        let list: MountList = self.api.native_post(route, &namespace_body(namespace)).await?;
+        Ok(list.mounts)
     }
 
-    async fn list_auth_mounts(&self, namespace: &str, route: &str) -> Result<Vec<AuthMount>, TaskError> {
+    /// The same for auth methods.
+    pub(super) async fn list_auth_mounts(
+        &self,
+        namespace: &str,
+        route: &str,
+    ) -> Result<Vec<AuthMount>, TaskError> {
         let to_mount = |mount: MountDescription| AuthMount {
             namespace: mount.namespace,
             path: mount.path,
             method: mount.kind,
             accessor: mount.accessor,
+            former_paths: mount.former_paths,
         };
         let mounts = self.list_mounts(namespace, route).await?;
         Ok(mounts.into_iter().map(to_mount).collect())
-    }
-
-    /// Like [`Self::auth_mounts_below`], for the secrets engines that may issue certificates.
-    pub(super) async fn mounts_below(&self, namespace: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let route = MountQuery::route_for_types(|kind| kind.traits().issues_certificates, |_| false);
-        self.list_mounts(namespace, &route).await
-    }
-
-    async fn list_mounts(&self, namespace: &str, route: &str) -> Result<Vec<MountDescription>, TaskError> {
-        let list: MountList = self.api.native_post(route, &namespace_body(namespace)).await?;
-        Ok(list.mounts)
     }
 
     /// A namespace, and then those below it.

@@ -9,6 +9,7 @@ use super::{
 use crate::{Api, TaskError};
 use conclave_proto::{
     audit_search::AuditSelection,
+    mount_query::MountQuery,
     reports::{ExposureKind, ExposureRow},
     tasks::{
         SecretText,
@@ -98,9 +99,9 @@ pub(super) async fn known_to(
     inquiry: &Inquiry,
     account: &Account,
     rows: &[ExposureRow],
-    mounts: &[AuthMount],
 ) -> Result<Vec<UserPassword>, TaskError> {
     let (own_ids, mut passwords) = (account.user_ids(), Vec::new());
+    let mut mounts = BTreeMap::<&str, Option<AuthMount>>::new();
     for row in rows
         .iter()
         .filter(|row| row.kind == ExposureKind::Change && row.action == "put")
@@ -112,17 +113,20 @@ pub(super) async fn known_to(
         let Some((accessor, name)) = user.and_then(|user| user.split_once('/')) else {
             continue;
         };
-        let mount = mounts
-            .iter()
-            .find(|mount| mount.method == USERPASS && mount.accessor == accessor);
-        passwords.extend(mount.map(|mount| UserPassword {
-            mount: mount.clone(),
+        if !mounts.contains_key(accessor) {
+            let route = MountQuery::default().with_accessor(accessor).route();
+            let list = inquiry.tolerate("Auth methods", inquiry.list_auth_mounts("", &route).await)?;
+            let is_match = |mount: &AuthMount| mount.method == USERPASS && mount.accessor == accessor;
+            mounts.insert(accessor, list.into_iter().flatten().find(is_match));
+        }
+        passwords.extend(mounts[accessor].clone().map(|mount| UserPassword {
+            mount,
             name: name.to_owned(),
             written_ms: row.last_ms,
         }));
     }
     passwords.retain(|password| !own_ids.contains(&password.user_id()));
-    for mount in mounts {
+    for mount in mounts.values().flatten() {
         let of_mount = passwords
             .iter()
             .filter(|password| password.mount.accessor == mount.accessor);

@@ -39,8 +39,13 @@ pub(super) async fn find(
             open.push(questions::about_person(&person, &namespace));
             remaining.push(namesake(person, &namespace));
         }
-        let mounts = inquiry.tolerate("Auth methods", inquiry.auth_mounts(&namespace).await)?;
-        for mount in mounts.unwrap_or_default() {
+        let api = inquiry.api.in_namespace(&namespace);
+        let selection = inquiry.select_mounts(&api, "people-mounts", &[]).await;
+        for mount in inquiry
+            .tolerate("Auth methods", selection)?
+            .unwrap_or_default()
+            .mounts
+        {
             open.extend(questions::about_method(inquiry, account, &mount).await);
             match AuthKind::parse(&mount.method) {
                 Some(Cert) => remaining.extend(cert_roles(inquiry, account, &mount).await?),

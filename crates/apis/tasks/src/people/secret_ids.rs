@@ -2,6 +2,7 @@
 
 use super::{
     activity,
+    certificates::full_path,
     inquiry::{AuthMount, Inquiry, time_ms},
     tokens::{self, Token, TokenFilter},
 };
@@ -9,7 +10,9 @@ use crate::{Api, TaskError};
 use conclave_proto::{
     audit_search::AuditSelection,
     identity::AuditIdentity,
+    kinds::AuthKind,
     messages::ErrorCode,
+    mount_query::MountQuery,
     tasks::people::{Credential, CredentialKind, LastUse},
 };
 use conclave_vault_client::Reason;
@@ -18,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The most logins of one secret ID that are searched for valid tokens.
 const LOGINS_MAX: usize = 10_000;
+pub(super) const SUBJECT: &str = "Secret IDs";
 const TOKENS_SUBJECT: &str = "The tokens from logins with their secret IDs";
 
 #[derive(Clone)]
@@ -27,17 +31,82 @@ pub(super) struct SecretId {
     pub accessor: String,
 }
 
+/// Finds the mounts of secret IDs. It lists all AppRole mounts only for one that is not at its recorded path.
+pub(super) struct SecretIdLocator<'a> {
+    inquiry: &'a Inquiry,
+    all_mounts: Option<Vec<AuthMount>>,
+}
+
+/// A secret ID at its likeliest mount, and its description if it is valid there.
+type Location = (Option<SecretId>, Option<Credential>);
+
+impl<'a> SecretIdLocator<'a> {
+    pub(super) fn new(inquiry: &'a Inquiry) -> Self {
+        Self {
+            inquiry,
+            all_mounts: None,
+        }
+    }
+
+    /// `name` is that in a row of the exposure report.
+    pub(super) async fn locate(&mut self, name: &str, may_be_valid: bool) -> Result<Location, TaskError> {
+        let Some((_, path)) = name.split_once(" of ") else {
+            return Ok((None, None));
+        };
+        let mounts = self
+            .mounts(&MountQuery::default().with_path(path).route())
+            .await?;
+        let (secret_id, lookup) = self.search(name, &mounts, may_be_valid).await?;
+        if lookup.is_some() || (secret_id.is_some() && !may_be_valid) {
+            return Ok((secret_id, lookup));
+        }
+        if self.all_mounts.is_none() {
+            let route = MountQuery::route_for_types(|_| false, |kind| kind == AuthKind::Approle);
+            self.all_mounts = Some(self.mounts(&route).await?);
+        }
+        self.search(name, self.all_mounts.as_deref().unwrap_or_default(), may_be_valid)
+            .await
+    }
+
+    async fn mounts(&self, route: &str) -> Result<Vec<AuthMount>, TaskError> {
+        let mounts = self.inquiry.list_auth_mounts("", route).await;
+        Ok(self.inquiry.tolerate("Auth methods", mounts)?.unwrap_or_default())
+    }
+
+    async fn search(
+        &self,
+        name: &str,
+        mounts: &[AuthMount],
+        may_be_valid: bool,
+    ) -> Result<Location, TaskError> {
+        let locations = SecretId::locations(name, mounts);
+        for secret_id in locations.iter().filter(|_| may_be_valid) {
+            let lookup = self
+                .inquiry
+                .tolerate(SUBJECT, secret_id.look_up(&self.inquiry.api).await)?;
+            if let Some(credential) = lookup.unwrap_or_else(|| Some(secret_id.to_credential())) {
+                return Ok((Some(secret_id.clone()), Some(credential)));
+            }
+        }
+        Ok((locations.into_iter().next(), None))
+    }
+}
+
 impl SecretId {
     /// The secret ID that a row of the exposure report names as `ACCESSOR of PATH`, at each mount where it may be. The mount
-    /// with the recorded path is first, but it may have been moved since.
-    pub(super) fn locations(name: &str, mounts: &[AuthMount]) -> Vec<Self> {
+    /// with the recorded path is first, then those that were moved from there.
+    fn locations(name: &str, mounts: &[AuthMount]) -> Vec<Self> {
         let Some((accessor, path)) = name.split_once(" of ") else {
             return Vec::new();
         };
         let (mount_path, role) = path.rsplit_once("role/").unwrap_or_default();
         let mut mounts: Vec<&AuthMount> = mounts.iter().filter(|mount| mount.method == "approle").collect();
-        mounts.sort_by_key(|mount| {
-            format!("{}/{}", mount.namespace, mount.path).trim_start_matches('/') != mount_path
+        mounts.sort_by_cached_key(|mount| {
+            let is_recorded = |path: &String| full_path(&mount.namespace, path) == mount_path;
+            (
+                !is_recorded(&mount.path),
+                !mount.former_paths.iter().any(is_recorded),
+            )
         });
         let locate = |mount: &AuthMount| Self {
             mount: mount.clone(),
@@ -97,7 +166,7 @@ impl SecretId {
     }
 
     /// `None` if it is not valid.
-    pub(super) async fn look_up(&self, api: &Api) -> Result<Option<Credential>, TaskError> {
+    async fn look_up(&self, api: &Api) -> Result<Option<Credential>, TaskError> {
         let Some(data) = self.send(api, "lookup").await? else {
             return Ok(None);
         };
@@ -195,6 +264,7 @@ mod tests {
             path: path.to_owned(),
             method: "approle".to_owned(),
             accessor: String::new(),
+            former_paths: Vec::new(),
         });
         for (name, namespace) in [
             ("a1 of auth/approle/role/Web", ""),

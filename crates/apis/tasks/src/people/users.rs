@@ -365,6 +365,7 @@ impl User {
             path: identity.auth_mount?,
             method: identity.method.filter(|method| method == USERPASS)?,
             accessor: identity.auth_accessor?,
+            former_paths: Vec::new(),
         };
         let is_its_path = |path: &str| {
             mount.path == format!("auth/{}/", path.trim_matches('/').trim_start_matches("auth/"))
@@ -385,9 +386,11 @@ impl User {
             ));
         }
         let namespace = inquiry.api.namespace();
-        let mounts = inquiry.auth_mounts(namespace).await?;
-        let userpass_paths = mounts.iter().filter(|mount| mount.method == USERPASS);
-        let userpass_paths: Vec<&str> = userpass_paths.map(|mount| mount.path.as_str()).collect();
+        let mounts = match auth_path {
+            Some(_) => Vec::new(),
+            None => inquiry.userpass_mounts().await?,
+        };
+        let userpass_paths: Vec<&str> = mounts.iter().map(|mount| mount.path.as_str()).collect();
         let path = match (auth_path, userpass_paths.as_slice()) {
             (Some(path), _) | (None, &[path]) => path.trim_matches('/'),
             (None, []) => USERPASS,
@@ -401,8 +404,9 @@ impl User {
         };
         let path = path.strip_prefix("auth/").unwrap_or(path);
         let full_path = format!("auth/{path}/");
-        let mount = match mounts.iter().find(|mount| mount.path == full_path) {
-            Some(mount) if mount.method == USERPASS => mount.clone(),
+        let mount = inquiry.auth_mount_above(&format!("{full_path}users/")).await?;
+        let mount = match mount.filter(|mount| mount.path == full_path) {
+            Some(mount) if mount.method == USERPASS => mount,
             Some(mount) => {
                 let message = format!(
                     "{full_path} is an auth method of the type {}, not userpass",
@@ -415,6 +419,7 @@ impl User {
                 path: full_path,
                 method: USERPASS.to_owned(),
                 accessor: String::new(),
+                former_paths: Vec::new(),
             },
             None => {
                 return Err(TaskError::invalid(format!(

@@ -12,7 +12,7 @@
 //! | `recheck`, `renewal_secret` | ask an external service again when a token is renewed |
 //! | `provider` | bounds the calls to that service |
 //! | `role_listing` | lists users and roles with their policies |
-//! | `role_mounts`, `user_mounts` | select the auth mounts that a search for roles or users must ask |
+//! | `role_mounts`, `user_mounts`, `people_mounts` | select the auth mounts that a search or an offboarding must ask |
 //! | `past_roles` | rolls that list back to a past time |
 //! | `user_search` | lists the users who have no entity |
 //! | `lockout` | user lockout after failed logins |
@@ -26,6 +26,7 @@ pub mod names;
 pub mod networks;
 mod parameters;
 pub(crate) mod past_roles;
+pub(crate) mod people_mounts;
 pub mod provider;
 pub(crate) mod recheck;
 pub mod records;

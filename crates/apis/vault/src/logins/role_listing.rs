@@ -4,6 +4,7 @@ use super::{TokenParameters, issue::policies, role_mounts::RoleSelection};
 use crate::policies::unreadable::RoleVisibility;
 use conclave_api::AppState;
 use conclave_catalog::registry::{FolderSet, Page, Record, RegistryError};
+use conclave_proto::tasks::APP_KEY;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use futures::future::BoxFuture;
@@ -13,6 +14,8 @@ use std::{collections::BTreeSet, sync::Arc};
 const PAGE_SIZE: usize = 256;
 /// The index key of the roles whose requests can choose their policies.
 const SELECTOR_KEY: &str = "selector";
+/// That of the users and roles that no application owns.
+const PEOPLE_KEY: &str = "people";
 
 /// A request for one page of a mount's users or roles.
 #[derive(Clone, Copy)]
@@ -55,6 +58,7 @@ pub struct RolePolicies {
     pub(crate) conditions: Vec<String>,
     /// Set if it gives policies to the users of an external service.
     pub(crate) mapping: Option<MappedHolder>,
+    is_application: bool,
 }
 
 /// Whom a mapping or a mount's configuration gives its policies.
@@ -97,6 +101,7 @@ impl RolePolicies {
             can_select: None,
             conditions,
             mapping: None,
+            is_application: parameters.alias_metadata.contains_key(APP_KEY),
         }
     }
 
@@ -139,6 +144,7 @@ impl RolePolicies {
     fn index_keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self.policies.iter().map(|policy| policy_key(policy)).collect();
         keys.extend(self.can_select.is_some().then(|| SELECTOR_KEY.to_owned()));
+        keys.extend((!self.is_application).then(|| PEOPLE_KEY.to_owned()));
         keys
     }
 
@@ -344,14 +350,17 @@ impl<'a> RoleListing<'a> {
         describe: Describe<R>,
     ) -> Result<Page<RolePolicies>, RegistryError> {
         let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+        let keys_of = move |role: Arc<R>| describe(role).index_keys();
         let names = match selection {
             RoleSelection::Policy(policy) => {
-                let (key, keys_of) = (policy_key(policy), move |role: Arc<R>| {
-                    describe(role).index_keys()
-                });
-                registry
-                    .names_in_folders_with_keys(self.home, folders, keys_of, &[&key, SELECTOR_KEY], deadline)
-                    .await?
+                let keys = [&policy_key(policy), SELECTOR_KEY];
+                let names = registry.names_in_folders_with_keys(self.home, folders, keys_of, &keys, deadline);
+                names.await?
+            }
+            RoleSelection::People => {
+                let names =
+                    registry.names_in_folders_with_keys(self.home, folders, keys_of, &[PEOPLE_KEY], deadline);
+                names.await?
             }
             RoleSelection::Names {
                 prefix,

@@ -2,7 +2,7 @@
 //!
 //! So whether a mount is selected reveals nothing that the caller could not list or read there.
 
-use super::{RoleListing, role_listing::MountSearch};
+use super::{RoleListing, people_mounts, role_listing::MountSearch};
 use crate::{
     call::Call,
     envelope,
@@ -62,6 +62,8 @@ static APPLICATION_READS: MountScope = MountScope {
 pub(crate) enum RoleSelection<'a> {
     /// At least those that may give this policy.
     Policy(&'a str),
+    /// Those of the JWT and AWS methods that no application owns.
+    People,
     /// The first `limit` that `is_match` accepts, among those whose cursor follows `after` and starts with `prefix`. A cursor is
     /// the name, a space and the path. `is_match` takes the mount's accessor, the name and the path.
     Names {
@@ -76,7 +78,7 @@ fn may_have_applications(engine: Engine) -> bool {
     engine == Engine::Unsupported || auth_kind(engine).is_some_and(|kind| kind.traits().has_applications)
 }
 
-fn directory(mount: &str, kind: Option<AuthKind>) -> String {
+pub(super) fn directory(mount: &str, kind: Option<AuthKind>) -> String {
     format!(
         "{mount}{}/",
         kind.and_then(AuthKind::role_directory).unwrap_or("role")
@@ -93,7 +95,11 @@ pub(super) async fn search(
     for backend in call.address.backends.0 {
         let engine = backend.engine;
         let list = backend.auth.and_then(|method| method.roles);
-        let Some(list) = list.filter(|_| access.may_have_open_mounts() && access.has_engine(engine)) else {
+        let is_searched = match selection {
+            RoleSelection::People => people_mounts::depends_on_roles(engine),
+            _ => access.has_engine(engine),
+        };
+        let Some(list) = list.filter(|_| is_searched && access.may_have_open_mounts()) else {
             continue;
         };
         let by_accessor = access.by_accessor.clone();
@@ -146,12 +152,7 @@ pub async fn mounts_with_policy(
         method.is_some_and(|method| method.roles.is_none())
             || (policy == "default" && auth_kind(engine).is_some_and(AuthKind::has_mappings))
     };
-    let mut mounts = call
-        .app
-        .mounts
-        .of_type(namespace, is_unindexed, call.deadline())
-        .await?;
-    mounts.retain(|mount| access.open_mount(&mount.mount.accessor).is_some());
+    let mut mounts = access.open_mounts(call, is_unindexed).await?;
     mounts.extend(roles.into_iter().map(|(_, mount)| mount));
     Ok(access.with_restricted(mounts))
 }

@@ -68,6 +68,7 @@ pub fn routes() -> Vec<(&'static str, RouteSpec)> {
         holders::route(),
         crate::logins::role_mounts::route(),
         crate::logins::user_mounts::route(),
+        crate::logins::people_mounts::route(),
         ("/sys/policy", legacy_list()),
         ("/sys/policy/", legacy_list()),
         (

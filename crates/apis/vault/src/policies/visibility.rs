@@ -8,7 +8,8 @@ use crate::{
 };
 use conclave_proto::kinds::{AuthKind, LoginGrants};
 use conclave_service::{mounts::LocatedMount, operations::OperationError};
-use conclave_vault_policy::{NameRanges, Operation};
+use conclave_types::name::NamespacePath;
+use conclave_vault_policy::{NameRanges, Operation, Request};
 use futures::{FutureExt, future::BoxFuture};
 use std::collections::BTreeMap;
 
@@ -19,8 +20,16 @@ pub type LoginPolicies = BTreeMap<String, Option<Vec<String>>>;
 
 /// Whether the caller could send this request and see its whole response.
 pub fn may(call: &Call, operation: Operation, path: &str) -> bool {
+    may_in(call, &call.address.namespace.path, operation, path)
+}
+
+/// The same for a request in another namespace.
+pub fn may_in(call: &Call, namespace: &NamespacePath, operation: Operation, path: &str) -> bool {
     call.bearer.acl().is_none_or(|acl| {
-        let decision = acl.decide(&search::request(call, operation, path));
+        let decision = acl.decide(&Request {
+            namespace,
+            ..search::request(call, operation, path)
+        });
         decision.is_some_and(|decision| operation != Operation::List || decision.keys.is_none())
     })
 }

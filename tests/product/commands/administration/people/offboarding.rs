@@ -223,6 +223,10 @@ async fn exactly_the_confirmed_credentials_are_revoked() {
     root.post("auth/userpass/users/cy/password", password)
         .await
         .expect(204);
+    // A spent secret ID cannot be looked up, so only the mount's former path tells it from this one.
+    root.post("sys/auth/another", json!({"type": "approle"}))
+        .await
+        .expect(204);
     root.post("sys/remount", json!({"from": "auth/approle", "to": "auth/moved"}))
         .await
         .expect(200);
