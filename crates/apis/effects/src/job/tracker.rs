@@ -183,6 +183,7 @@ impl Tracker {
                 return Ok(());
             }
         };
+        self.unreadable.remove(&id);
         let end = snapshot.end_of(&effect)?;
         if self.effects.get(&id).is_none_or(|leases| leases.is_empty()) {
             let mut leases = vec![effect.credential];

@@ -166,7 +166,7 @@ impl SecretId {
     }
 
     /// `None` if it is not valid.
-    async fn look_up(&self, api: &Api) -> Result<Option<Credential>, TaskError> {
+    pub(super) async fn look_up(&self, api: &Api) -> Result<Option<Credential>, TaskError> {
         let Some(data) = self.send(api, "lookup").await? else {
             return Ok(None);
         };

@@ -58,7 +58,7 @@ pub struct RolePolicies {
     pub(crate) conditions: Vec<String>,
     /// Set if it gives policies to the users of an external service.
     pub(crate) mapping: Option<MappedHolder>,
-    is_application: bool,
+    pub(super) is_application: bool,
 }
 
 /// Whom a mapping or a mount's configuration gives its policies.
