@@ -164,12 +164,11 @@ async fn unrelated_mounts_add_nothing_to_an_offboarding() {
         r#"path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }"#,
     )
     .await;
-    write(
-        &root,
-        "auth/u/users/ada",
-        json!({"password": "a-password", "policies": "all"}),
-    )
-    .await;
+    // The last administrator cannot be offboarded.
+    for name in ["ada", "bo"] {
+        let user = json!({"password": "a-password", "policies": "all"});
+        write(&root, &format!("auth/u/users/{name}"), user).await;
+    }
     let login = root
         .post("auth/u/login/ada", json!({"password": "a-password"}))
         .await;
