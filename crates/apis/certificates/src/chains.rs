@@ -8,18 +8,13 @@ use crate::{
     Result, Snapshot,
     ca_cache::CaCache,
     ca_directory::{CaDirectory, Link, MountedList},
-    status::revoked_ssh_issuers,
 };
 use conclave_api::AppState;
 use conclave_cluster::state::StateView;
 use conclave_seal::Keyring;
 use conclave_types::{calendar, name::StorePath};
 use futures::{FutureExt, future::BoxFuture};
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// The number of CAs above a certificate that are checked.
 const DEPTH_MAX: usize = 32;
@@ -31,7 +26,6 @@ pub struct ChainCheck {
     view: Arc<StateView>,
     keyring: Arc<Keyring>,
     is_for_verifiers: bool,
-    revoked_ssh_issuers: HashMap<StorePath, HashSet<String>>,
 }
 
 /// The revocation of a certificate, or of a CA above it.
@@ -51,7 +45,6 @@ impl ChainCheck {
                 view: app.cluster.view(),
                 keyring: app.sealer.keyring()?,
                 is_for_verifiers: false,
-                revoked_ssh_issuers: HashMap::new(),
             })
         }
         .boxed()
@@ -73,20 +66,6 @@ impl ChainCheck {
             is_for_verifiers: true,
             ..self
         }
-    }
-
-    /// Adds the CAs that SSH mounts have revoked. It reads each of those mounts.
-    pub fn with_ssh_issuers(mut self, app: &Arc<AppState>) -> BoxFuture<'_, Result<Self>> {
-        async move {
-            self.revoked_ssh_issuers = revoked_ssh_issuers(app).await?;
-            Ok(self)
-        }
-        .boxed()
-    }
-
-    pub fn is_ssh_issuer_revoked(&self, mount: &StorePath, id: &str) -> bool {
-        let ids = self.revoked_ssh_issuers.get(mount);
-        ids.is_some_and(|ids| ids.contains(id))
     }
 
     /// Checks any certificate, which need not be stored.

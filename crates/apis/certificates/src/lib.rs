@@ -86,7 +86,8 @@ pub use restores::{ListSpec, SerialStatus};
 pub use revocation::{REVOCATIONS_MAX, Revocation, Revoked};
 pub use snapshot::Snapshot;
 pub use status::{
-    CertificateEngine, MountDescription, certificate_status, command_for, register_engines, status_task,
+    CertificateEngine, MountDescription, certificate_status, command_for, register_engines,
+    revoked_ssh_issuers, status_task,
 };
 pub use store::CertificateStore;
 

@@ -14,11 +14,11 @@ use conclave_proto::certificates::{
 };
 use conclave_proto::kinds::EngineKind;
 use conclave_service::mounts::{Engine, EngineType, LocatedMount};
-use conclave_types::{calendar, name::StorePath, shell::shell_word};
+use conclave_types::{calendar, shell::shell_word};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -67,18 +67,17 @@ fn find_engine(engine: Engine) -> Option<&'static CertificateEngine> {
     engines.find(|other| engine == Engine::Registered(other.engine_type))
 }
 
-/// The IDs of each SSH mount's revoked issuers. An unreadable mount has none, so its certificates still count as valid.
-pub(crate) async fn revoked_ssh_issuers(app: &Arc<AppState>) -> Result<HashMap<StorePath, HashSet<String>>> {
-    let mut issuers = HashMap::new();
-    for mount in app.mounts_of_type(|engine| find_engine(engine).is_some()).await? {
-        if let Some(engine) = find_engine(mount.mount.engine)
-            && engine.engine_type.name == EngineKind::Ssh.name()
-            && let Ok(description) = (engine.describe)(app, &mount).await
-        {
-            issuers.insert(mount.store(), description.revoked_issuers);
+/// The IDs of an SSH mount's revoked issuers. An unreadable mount has none, so its certificates still count as valid.
+pub async fn revoked_ssh_issuers(app: &Arc<AppState>, mount: &Arc<LocatedMount>) -> HashSet<String> {
+    match find_engine(mount.mount.engine).filter(|engine| engine.engine_type.name == EngineKind::Ssh.name()) {
+        Some(engine) => {
+            (engine.describe)(app, mount)
+                .await
+                .unwrap_or_default()
+                .revoked_issuers
         }
+        None => HashSet::new(),
     }
-    Ok(issuers)
 }
 
 /// The state of all mounts, as this node has applied it. It checks no permission.

@@ -30,5 +30,7 @@ mod signing_version;
 
 pub use consumers::{prepare_consumers, prepare_consumers_with_keys};
 pub use error::ReportError;
-pub use exposure::{ExposureOptions, ValueAccess, is_ca_store, prepare_exposure, prepare_exposure_with};
+pub use exposure::{
+    EngineState, ExposureOptions, ValueAccess, is_ca_store, prepare_exposure, prepare_exposure_with,
+};
 pub use output::{ReportJob, ReportOutput, stream_report};

@@ -18,7 +18,7 @@ use conclave_vault::{
 use conclave_vault_policy::Operation;
 use serde_json::json;
 
-const ENTITIES_MAX: usize = 1_000;
+const ENTITIES_MAX: usize = 200;
 
 static PKI_LISTS: MountScope = MountScope {
     name: "PKI lists",

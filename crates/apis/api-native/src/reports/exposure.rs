@@ -5,14 +5,19 @@ use crate::{
     call::{Call, query_flag},
     errors::NativeError,
 };
-use conclave_api::{ApiResponse, token_auth::SecretAccess};
-use conclave_certificates::ChainCheck;
+use conclave_api::{ApiResponse, AppState, token_auth::SecretAccess};
+use conclave_certificates::{ChainCheck, revoked_ssh_issuers};
 use conclave_cluster::model::Version;
-use conclave_reports::{ExposureOptions, ValueAccess, prepare_exposure_with};
-use conclave_service::operations::{ComparisonPermit, OperationError};
+use conclave_proto::reconciliation::Reconciliation;
+use conclave_reports::{EngineState, ExposureOptions, ValueAccess, prepare_exposure_with};
+use conclave_service::{
+    mounts::LocatedMount,
+    operations::{ComparisonPermit, OperationError},
+};
 use conclave_types::{grants::Action as Right, name::FullName};
 use futures::future::BoxFuture;
 use hyper::Uri;
+use std::{collections::HashSet, sync::Arc};
 
 pub(crate) async fn run(
     effects: Option<ExternalEffects>,
@@ -23,17 +28,14 @@ pub(crate) async fn run(
     let (request, permit) = super::begin(&call, "exposure").await?;
     let (app, caller) = (call.app.clone(), call.caller.clone());
     let chains = ChainCheck::new(&app).await?.for_verifiers();
-    let chains = chains.with_ssh_issuers(&app).await?;
-    // Without a result, the summary says that it is unknown.
-    let status = match effects {
-        Some(effects) => (effects.status)(&app).await.unwrap_or_default(),
-        None => Default::default(),
-    };
     let options = ExposureOptions {
         access: Some(Box::new(CallerAccess(call))),
         chains: Some(chains),
         assesses_writes,
-        reconciliations: status.connections.unwrap_or_default(),
+        engines: Some(Box::new(Engines {
+            app: app.clone(),
+            effects,
+        })),
     };
     let job = prepare_exposure_with(
         &app.audit_search,
@@ -43,6 +45,28 @@ pub(crate) async fn run(
         app.deadline(),
     );
     Ok(super::respond(permit, job.await?))
+}
+
+struct Engines {
+    app: Arc<AppState>,
+    effects: Option<ExternalEffects>,
+}
+
+impl EngineState for Engines {
+    fn revoked_ssh_issuers<'a>(&'a self, mount: &'a Arc<LocatedMount>) -> BoxFuture<'a, HashSet<String>> {
+        Box::pin(revoked_ssh_issuers(&self.app, mount))
+    }
+
+    fn reconciliations(&self) -> BoxFuture<'_, Vec<Reconciliation>> {
+        Box::pin(async {
+            // Without a result, the summary says that it is unknown.
+            let status = match self.effects {
+                Some(effects) => (effects.status)(&self.app).await.ok(),
+                None => None,
+            };
+            status.and_then(|status| status.connections).unwrap_or_default()
+        })
+    }
 }
 
 /// The permissions of the report's caller on secrets: its policies if it has a token, and otherwise its grants.

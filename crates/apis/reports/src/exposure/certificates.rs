@@ -10,6 +10,7 @@ use conclave_types::{
     shell::{namespace_option, shell_word},
     time::format_time_ms,
 };
+use std::collections::HashSet;
 
 const NAMES_MAX: usize = 5;
 const CA_CAUTION: &str = "revoking it invalidates all that this CA issued, and a root can only be distrusted; if its key is \
@@ -29,6 +30,7 @@ pub(super) fn assess(
     log: &LogSnapshot,
     mounts: &MountDirectory,
     chains: Option<&ChainCheck>,
+    revoked_ssh_issuers: &HashSet<String>,
     store: &StorePath,
     certificate: &CertificateDetails,
 ) -> Result<CredentialState, ReportError> {
@@ -49,8 +51,7 @@ pub(super) fn assess(
         .map(|chains| chains.ca(store, &certificate.list))
         .transpose()?
         .flatten();
-    let is_ca_revoked = ca_revocation.is_some()
-        || chains.is_some_and(|chains| chains.is_ssh_issuer_revoked(store, &certificate.issuer));
+    let is_ca_revoked = ca_revocation.is_some() || revoked_ssh_issuers.contains(&certificate.issuer);
     let (is_valid, explanation) = match mount {
         _ if snapshot
             .revocation(&certificate.list, &certificate.serial)?

@@ -12,23 +12,16 @@ const ACCOUNT_NOUNS: [&str; 2] = ["database user ", "IAM user "];
 
 /// Applies the results of reconciliation to the identity's accounts.
 #[derive(Default)]
-pub(super) struct ConnectionChecks<'a> {
+pub(super) struct ConnectionChecks {
     /// By the connections' paths.
-    results: BTreeMap<String, &'a Reconciliation>,
+    results: BTreeMap<String, Reconciliation>,
     /// The paths of the connections that the identity used, by the paths of their mounts. An account's entry names no connection.
     used: BTreeMap<String, BTreeSet<String>>,
     /// The mounts from which it obtained accounts.
     mounts: BTreeSet<String>,
 }
 
-impl<'a> ConnectionChecks<'a> {
-    pub(super) fn new(results: &'a [Reconciliation]) -> Self {
-        Self {
-            results: results.iter().map(|result| (result.path(), result)).collect(),
-            ..Self::default()
-        }
-    }
-
+impl ConnectionChecks {
     pub(super) fn add_use(&mut self, mount: String, key_name: &str) {
         if key_name.starts_with("config/") {
             let path = format!("{mount}{key_name}");
@@ -36,8 +29,23 @@ impl<'a> ConnectionChecks<'a> {
         }
     }
 
-    pub(super) fn add_account(&mut self, mount: Option<String>, description: &str) {
-        self.mounts.extend(account_name(description).and(mount));
+    /// `read_results` is called for the first account.
+    pub(super) fn add_account(
+        &mut self,
+        mount: Option<String>,
+        description: &str,
+        read_results: impl FnOnce() -> Vec<Reconciliation>,
+    ) {
+        let Some(mount) = account_name(description).and(mount) else {
+            return;
+        };
+        if self.mounts.is_empty() {
+            self.results = read_results()
+                .into_iter()
+                .map(|result| (result.path(), result))
+                .collect();
+        }
+        self.mounts.insert(mount);
     }
 
     /// Why an account may be usable although its removal was confirmed.
@@ -158,7 +166,10 @@ mod tests {
                 ..Reconciliation::default()
             });
             change(&mut results[0]);
-            let mut checks = ConnectionChecks::new(&results);
+            let mut checks = ConnectionChecks::default();
+            checks.add_account(Some("team/db/".to_owned()), "database user v-ada", || {
+                results.into()
+            });
             checks.add_use("team/db/".to_owned(), used);
             checks.doubt("team/db/", "database user v-ada", 90_000)
         };

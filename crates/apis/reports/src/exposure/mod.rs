@@ -36,14 +36,18 @@ use conclave_proto::{
     reconciliation::Reconciliation,
     reports::ReportSummary,
 };
-use conclave_service::operations::Caller;
+use conclave_service::{mounts::LocatedMount, operations::Caller};
 use conclave_types::calendar;
 use credential_entries::{enrolling_key, is_own_creation, recorded_secret_id, without_prefix};
 use descendants::Descendants;
 use futures::future::BoxFuture;
 use rejected::Rejections;
 use rotation::Assessor;
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::Range,
+    sync::Arc,
+};
 use tally::Tally;
 use tokio::time::Instant;
 
@@ -77,8 +81,17 @@ pub struct ExposureOptions {
     pub chains: Option<ChainCheck>,
     /// Whether the versions that the identity wrote get a status too.
     pub assesses_writes: bool,
+    /// Tells about the mounts from which the identity obtained credentials.
+    pub engines: Option<Box<dyn EngineState>>,
+}
+
+/// Reads the state of secrets engines. A report asks only for what its rows need, so other mounts cost nothing.
+pub trait EngineState: Send + Sync {
+    /// The IDs of a mount's revoked SSH issuers.
+    fn revoked_ssh_issuers<'a>(&'a self, mount: &'a Arc<LocatedMount>) -> BoxFuture<'a, HashSet<String>>;
+
     /// The results of all database and AWS connections.
-    pub reconciliations: Vec<Reconciliation>,
+    fn reconciliations(&self) -> BoxFuture<'_, Vec<Reconciliation>>;
 }
 
 /// How an entry belongs to a report. Several scans can find it, and only one counts it.

@@ -3,7 +3,7 @@
 mod passwords;
 
 use super::{
-    ExposureOptions,
+    EngineState, ExposureOptions,
     accounts::{self, AccountState},
     acme,
     certificates::{self, CredentialState},
@@ -31,7 +31,7 @@ use conclave_types::{
     shell::namespace_option,
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     mem,
 };
 
@@ -43,9 +43,12 @@ pub(super) struct Tally<'a> {
     revocations: Selector,
     descendants: &'a Descendants,
     chains: Option<&'a ChainCheck>,
+    engines: Option<&'a dyn EngineState>,
+    /// For the mounts that were read so far.
+    revoked_ssh_issuers: HashMap<StorePath, HashSet<String>>,
     assessor: Assessor<'a>,
     assesses_writes: bool,
-    pub(super) connections: ConnectionChecks<'a>,
+    pub(super) connections: ConnectionChecks,
     rows: BTreeMap<RowKey, Requests>,
     /// The number of times that rows were written early, to bound memory.
     early_batches: u64,
@@ -125,7 +128,9 @@ impl<'a> Tally<'a> {
             chains: options.chains.as_ref(),
             assessor,
             assesses_writes: options.assesses_writes,
-            connections: ConnectionChecks::new(&options.reconciliations),
+            connections: ConnectionChecks::default(),
+            engines: options.engines.as_deref(),
+            revoked_ssh_issuers: HashMap::new(),
             rows: BTreeMap::new(),
             early_batches: 0,
             totals: Totals::default(),
@@ -233,7 +238,24 @@ impl<'a> Tally<'a> {
         let Some(store) = details.store_path().filter(|_| !certificate.is_continuation) else {
             return Ok(());
         };
-        let state = certificates::assess(self.snapshot, self.mounts, self.chains, &store, certificate)?;
+        let revoked_ssh_issuers = self.revoked_ssh_issuers.entry(store.clone()).or_insert_with(|| {
+            let mount = self.mounts.get(&store).and_then(|mount| mount.live.as_ref());
+            let issuers = self
+                .engines
+                .zip(mount)
+                .map(|(engines, mount)| engines.revoked_ssh_issuers(mount));
+            issuers
+                .map(|issuers| output.block_on(issuers))
+                .unwrap_or_default()
+        });
+        let state = certificates::assess(
+            self.snapshot,
+            self.mounts,
+            self.chains,
+            revoked_ssh_issuers,
+            &store,
+            certificate,
+        )?;
         self.add_mount_credential(hit, details, &store, state);
         self.bound_rows(output)
     }
@@ -274,7 +296,13 @@ impl<'a> Tally<'a> {
             secret: None,
             subject: Some(state.description.clone()),
         };
-        self.connections.add_account(key.path.clone(), &state.description);
+        self.connections
+            .add_account(key.path.clone(), &state.description, || {
+                let results = self
+                    .engines
+                    .map(|engines| output.block_on(engines.reconciliations()));
+                results.unwrap_or_default()
+            });
         let requests = self.rows.entry(key).or_insert_with(|| Requests::new(None));
         requests.add(hit, details, Some(&state.description), Some(state.is_valid));
         requests.explanation = state.explanation.or(requests.explanation.take());

@@ -357,11 +357,7 @@ async fn secret_ids(
     };
     let mut credentials = Vec::new();
     for accessor in accessors.iter().take(SHOWN_MAX) {
-        let secret_id = SecretId {
-            mount: mount.clone(),
-            role: application.name.clone(),
-            accessor: accessor.clone(),
-        };
+        let secret_id = SecretId::new(mount, &application.name, accessor);
         let lookup = inquiry.tolerate(SUBJECT, secret_id.look_up(&inquiry.api).await)?;
         if let Some(mut credential) = lookup.unwrap_or_else(|| Some(secret_id.to_credential())) {
             credential.last_use = secret_id.last_use(inquiry, credential.created_ms).await?;

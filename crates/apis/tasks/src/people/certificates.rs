@@ -6,7 +6,7 @@
 use super::{
     acme,
     directory::Account,
-    inquiry::{Inquiry, parse, time_ms},
+    inquiry::{Inquiry, parse, selection_batches, time_ms},
 };
 use crate::{Api, TaskError, permissions::Permissions};
 use conclave_proto::{
@@ -57,12 +57,15 @@ pub(super) async fn mounts(
 ) -> Result<BTreeMap<String, IssuingMount>, TaskError> {
     const SUBJECT: &str = "Their ACME binding keys, ACME accounts and certificates";
     let query = Vec::from_iter(account.entity_ids.iter().map(|id| ("entity", id.as_str())));
-    let data = inquiry
-        .api
-        .query("sys/internal/ui/certificate-mounts", &query)
-        .await;
-    let selection = data.and_then(|data| parse::<MountSelection>(data.unwrap_or_default()));
-    let mut mounts = inquiry.tolerate(SUBJECT, selection)?.unwrap_or_default().mounts;
+    let mut mounts = Vec::new();
+    for part in selection_batches(&query) {
+        let data = inquiry
+            .api
+            .query("sys/internal/ui/certificate-mounts", part)
+            .await;
+        let selection = data.and_then(|data| parse::<MountSelection>(data.unwrap_or_default()));
+        mounts.extend(inquiry.tolerate(SUBJECT, selection)?.unwrap_or_default().mounts);
+    }
     if !inquiry.sees_all_mounts() {
         inquiry.note(
             SUBJECT,

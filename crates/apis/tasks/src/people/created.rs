@@ -10,13 +10,15 @@ use super::{
     directory::Account,
     inquiry::{Inquiry, has_credential_ended},
     passwords::{self, UserPassword},
-    secret_ids::{self, SecretId, SecretIdLocator},
+    secret_ids::{self, SecretId},
     tokens::{self, Holder, Token},
 };
 use crate::{Api, TaskError};
 use conclave_proto::{
     identity::AuditIdentity,
+    kinds::AuthKind,
     messages::{ApiKeyList, DeviceList, ErrorCode},
+    mount_query::MountQuery,
     reports::{CredentialStatus, ExposureKind, ExposureRow},
     tasks::people::{CREATED_MAX, Credential, CredentialKind, LastUse},
 };
@@ -263,10 +265,19 @@ impl<'a> Inventory<'a> {
             );
             names.truncate(LOOKUPS_MAX);
         }
-        let (mut locator, mut found, mut lookups) =
-            (SecretIdLocator::new(inquiry), Vec::new(), BTreeMap::new());
+        if names.is_empty() {
+            return Ok(());
+        }
+        let route = MountQuery::route_for_types(|_| false, |kind| kind == AuthKind::Approle);
+        let mounts = inquiry.list_auth_mounts("", &route).await;
+        let mut mounts = inquiry.tolerate("Auth methods", mounts)?.unwrap_or_default();
+        mounts.retain(|mount| mount.method == "approle");
+        let (mut found, mut lookups) = (Vec::new(), BTreeMap::new());
         for (name, row) in names {
-            let (secret_id, lookup) = locator.locate(name, may_be_valid(row)).await?;
+            let (secret_id, lookup) = SecretId::locate(inquiry, name, &mounts, may_be_valid(row))
+                .await?
+                .unzip();
+            let lookup = lookup.flatten();
             if row.credential_status == Some(CredentialStatus::Valid) && lookup.is_none() {
                 inquiry.note(SUBJECT, &format!("the mount of {name} was not found"));
             }

@@ -2,7 +2,7 @@
 
 use super::{
     certificates::full_path,
-    inquiry::{Inquiry, parse, time_ms},
+    inquiry::{Inquiry, parse, selection_batches, time_ms},
     tokens::Token,
 };
 use crate::TaskError;
@@ -15,8 +15,6 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LISTED_MAX: usize = 200;
-/// The limit of `token-leases`.
-const ACCESSORS_PER_REQUEST: usize = 200;
 
 /// The response of `sys/internal/ui/token-leases`.
 #[derive(Default, Deserialize)]
@@ -67,10 +65,7 @@ pub(super) async fn leases(
     let parameters = Vec::from_iter(accessors.iter().map(|accessor| ("accessor", *accessor)));
     let mut reports = BTreeMap::new();
     // Without tokens, the response still tells whether there is an AWS mount.
-    for part in parameters
-        .chunks(ACCESSORS_PER_REQUEST)
-        .chain(parameters.is_empty().then_some(&[][..]))
-    {
+    for part in selection_batches(&parameters) {
         let data = inquiry.api.query("sys/internal/ui/token-leases", part).await;
         let search = data.and_then(|data| parse::<LeaseSearch>(data.unwrap_or_default()));
         let search = inquiry.tolerate(SUBJECT, search)?.unwrap_or_default();

@@ -22,6 +22,7 @@ use std::sync::{
 
 /// Each namespace takes a scan of its tokens and entities.
 const NAMESPACES_MAX: usize = 100;
+const PARAMETERS_PER_SELECTION: usize = 200;
 const OTHER_METHODS: &str = "Auth methods that you cannot use";
 
 pub(super) struct Inquiry {
@@ -302,6 +303,13 @@ impl Inquiry {
     fn lock(&self) -> MutexGuard<'_, Vec<(String, String)>> {
         self.unknown.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Splits the parameters of `token-leases` or `certificate-mounts` at their limit. Without any, there is one empty batch.
+pub(super) fn selection_batches<T>(parameters: &[T]) -> impl Iterator<Item = &[T]> {
+    parameters
+        .chunks(PARAMETERS_PER_SELECTION)
+        .chain(parameters.is_empty().then_some(parameters))
 }
 
 fn namespace_body(namespace: &str) -> Value {

@@ -6,13 +6,11 @@ use super::{
     inquiry::{AuthMount, Inquiry, time_ms},
     tokens::{self, Token, TokenFilter},
 };
-use crate::{Api, TaskError};
+use crate::{Api, TaskError, api::Reply};
 use conclave_proto::{
     audit_search::AuditSelection,
     identity::AuditIdentity,
-    kinds::AuthKind,
     messages::ErrorCode,
-    mount_query::MountQuery,
     tasks::people::{Credential, CredentialKind, LastUse},
 };
 use conclave_vault_client::Reason;
@@ -29,95 +27,66 @@ pub(super) struct SecretId {
     pub mount: AuthMount,
     pub role: String,
     pub accessor: String,
-}
-
-/// Finds the mounts of secret IDs. It lists all AppRole mounts only for one that is not at its recorded path.
-pub(super) struct SecretIdLocator<'a> {
-    inquiry: &'a Inquiry,
-    all_mounts: Option<Vec<AuthMount>>,
-}
-
-/// A secret ID at its likeliest mount, and its description if it is valid there.
-type Location = (Option<SecretId>, Option<Credential>);
-
-impl<'a> SecretIdLocator<'a> {
-    pub(super) fn new(inquiry: &'a Inquiry) -> Self {
-        Self {
-            inquiry,
-            all_mounts: None,
-        }
-    }
-
-    /// `name` is that in a row of the exposure report.
-    pub(super) async fn locate(&mut self, name: &str, may_be_valid: bool) -> Result<Location, TaskError> {
-        let Some((_, path)) = name.split_once(" of ") else {
-            return Ok((None, None));
-        };
-        let mounts = self
-            .mounts(&MountQuery::default().with_path(path).route())
-            .await?;
-        let (secret_id, lookup) = self.search(name, &mounts, may_be_valid).await?;
-        if lookup.is_some() || (secret_id.is_some() && !may_be_valid) {
-            return Ok((secret_id, lookup));
-        }
-        if self.all_mounts.is_none() {
-            let route = MountQuery::route_for_types(|_| false, |kind| kind == AuthKind::Approle);
-            self.all_mounts = Some(self.mounts(&route).await?);
-        }
-        self.search(name, self.all_mounts.as_deref().unwrap_or_default(), may_be_valid)
-            .await
-    }
-
-    async fn mounts(&self, route: &str) -> Result<Vec<AuthMount>, TaskError> {
-        let mounts = self.inquiry.list_auth_mounts("", route).await;
-        Ok(self.inquiry.tolerate("Auth methods", mounts)?.unwrap_or_default())
-    }
-
-    async fn search(
-        &self,
-        name: &str,
-        mounts: &[AuthMount],
-        may_be_valid: bool,
-    ) -> Result<Location, TaskError> {
-        let locations = SecretId::locations(name, mounts);
-        for secret_id in locations.iter().filter(|_| may_be_valid) {
-            let lookup = self
-                .inquiry
-                .tolerate(SUBJECT, secret_id.look_up(&self.inquiry.api).await)?;
-            if let Some(credential) = lookup.unwrap_or_else(|| Some(secret_id.to_credential())) {
-                return Ok((Some(secret_id.clone()), Some(credential)));
-            }
-        }
-        Ok((locations.into_iter().next(), None))
-    }
+    /// The other mounts where it may be, unless a lookup has found it. They are in the same namespace.
+    other_mounts: Vec<AuthMount>,
+    /// Whether it may be valid although no lookup has found it.
+    is_unverified: bool,
 }
 
 impl SecretId {
-    /// The secret ID that a row of the exposure report names as `ACCESSOR of PATH`, at each mount where it may be. The mount
-    /// with the recorded path is first, then those that were moved from there.
-    fn locations(name: &str, mounts: &[AuthMount]) -> Vec<Self> {
-        let Some((accessor, path)) = name.split_once(" of ") else {
-            return Vec::new();
-        };
-        let (mount_path, role) = path.rsplit_once("role/").unwrap_or_default();
-        let mut mounts: Vec<&AuthMount> = mounts.iter().filter(|mount| mount.method == "approle").collect();
-        mounts.sort_by_cached_key(|mount| {
-            let is_recorded = |path: &String| full_path(&mount.namespace, path) == mount_path;
-            (
-                !is_recorded(&mount.path),
-                !mount.former_paths.iter().any(is_recorded),
-            )
-        });
-        let locate = |mount: &AuthMount| Self {
+    pub(super) fn new(mount: &AuthMount, role: &str, accessor: &str) -> Self {
+        Self {
             mount: mount.clone(),
-            role: role.to_lowercase(),
+            role: role.to_owned(),
             accessor: accessor.to_owned(),
+            other_mounts: Vec::new(),
+            is_unverified: false,
+        }
+    }
+
+    /// Finds the secret ID that a row of the exposure report names as `ACCESSOR of PATH` among the AppRole mounts. Also
+    /// describes it, if it may still be valid.
+    pub(super) async fn locate(
+        inquiry: &Inquiry,
+        name: &str,
+        mounts: &[AuthMount],
+        may_be_valid: bool,
+    ) -> Result<Option<(Self, Option<Credential>)>, TaskError> {
+        let Some((accessor, (mount_path, role))) = name
+            .split_once(" of ")
+            .and_then(|(accessor, path)| Some((accessor, path.rsplit_once("role/")?)))
+        else {
+            return Ok(None);
         };
-        mounts
-            .into_iter()
-            .filter(|_| !role.is_empty())
-            .map(locate)
-            .collect()
+        let role = role.to_lowercase();
+        let (mut candidates, unlikely_mounts) = split_by_path(mounts, mount_path);
+        let Some(first_mount) = candidates.first().or(unlikely_mounts.first()) else {
+            return Ok(None);
+        };
+        let mut guess = Self::new(first_mount, &role, accessor);
+        guess.other_mounts = candidates.iter().skip(1).copied().cloned().collect();
+        if !may_be_valid {
+            return Ok(Some((guess, None)));
+        }
+        let likely_count = candidates.len();
+        candidates.extend(unlikely_mounts);
+        for (index, mount) in candidates.into_iter().enumerate() {
+            if guess.is_unverified && index >= likely_count {
+                break;
+            }
+            let secret_id = Self::new(mount, &role, accessor);
+            match inquiry.tolerate(SUBJECT, secret_id.look_up(&inquiry.api).await)? {
+                Some(Some(credential)) => return Ok(Some((secret_id, Some(credential)))),
+                Some(None) => {}
+                None => guess.is_unverified = true,
+            }
+        }
+        let credential = guess.is_unverified.then(|| guess.to_credential());
+        Ok(Some((guess, credential)))
+    }
+
+    fn mounts(&self) -> impl Iterator<Item = &AuthMount> {
+        [&self.mount].into_iter().chain(&self.other_mounts)
     }
 
     /// Describes it without a lookup.
@@ -167,7 +136,8 @@ impl SecretId {
 
     /// `None` if it is not valid.
     pub(super) async fn look_up(&self, api: &Api) -> Result<Option<Credential>, TaskError> {
-        let Some(data) = self.send(api, "lookup").await? else {
+        let reply = self.send(api, &self.mount, "lookup").await?;
+        let Some(data) = reply.map(|reply| reply.data()).transpose()?.flatten() else {
             return Ok(None);
         };
         Ok(Some(Credential {
@@ -179,24 +149,44 @@ impl SecretId {
 
     /// Destroys it, if it is still valid.
     pub(super) async fn destroy(&self, api: &Api) -> Result<(), TaskError> {
-        self.send(api, "destroy").await.map(drop)
+        let mut result = match self.is_unverified {
+            true => Err(TaskError::conflict(format!(
+                "it is not at {}, and could not be looked up",
+                self.mount.path
+            ))),
+            false => Ok(()),
+        };
+        for mount in self.mounts() {
+            match self.send(api, mount, "destroy").await {
+                Ok(Some(_)) => return Ok(()),
+                Ok(None) => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
     }
 
-    async fn send(&self, api: &Api, operation: &str) -> Result<Option<serde_json::Value>, TaskError> {
-        let path = format!(
-            "{}role/{}/secret-id-accessor/{operation}",
-            self.mount.path, self.role
-        );
+    /// `None` if the mount does not have it.
+    async fn send(&self, api: &Api, mount: &AuthMount, operation: &str) -> Result<Option<Reply>, TaskError> {
+        let path = format!("{}role/{}/secret-id-accessor/{operation}", mount.path, self.role);
         let (api, body) = (
-            api.in_namespace(&self.mount.namespace),
+            api.in_namespace(&mount.namespace),
             json!({ "secret_id_accessor": self.accessor }),
         );
         match api.write(&path, &body).await {
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
             Err(error) if error.reason == Reason::SecretIdNotFound => Ok(None),
-            reply => reply?.data(),
+            reply => reply.map(Some),
         }
     }
+}
+
+/// The mounts that have or had a full path, and the others. A very old move is not recorded.
+fn split_by_path<'a>(mounts: &'a [AuthMount], path: &str) -> (Vec<&'a AuthMount>, Vec<&'a AuthMount>) {
+    mounts.iter().partition(|mount| {
+        let mut paths = mount.former_paths.iter().chain([&mount.path]);
+        paths.any(|other| full_path(&mount.namespace, other) == path)
+    })
 }
 
 /// The valid tokens from logins with these secret IDs, by the accessor of the secret ID. Only the audit log connects the two.
@@ -204,13 +194,13 @@ pub(super) async fn tokens_of(
     inquiry: &Inquiry,
     secret_ids: &[SecretId],
 ) -> Result<BTreeMap<String, Vec<Token>>, TaskError> {
-    let role_id = |secret_id: &SecretId| format!("{}/{}", secret_id.mount.accessor, secret_id.role);
     let mut roles: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for secret_id in secret_ids {
-        roles
-            .entry(&secret_id.mount.namespace)
-            .or_default()
-            .insert(role_id(secret_id));
+        roles.entry(&secret_id.mount.namespace).or_default().extend(
+            secret_id
+                .mounts()
+                .map(|mount| format!("{}/{}", mount.accessor, secret_id.role)),
+        );
     }
     let mut valid_tokens = BTreeMap::new();
     for (namespace, role_ids) in roles {
@@ -251,30 +241,4 @@ pub(super) async fn tokens_of(
         tokens_by_secret_id.insert(secret_id.accessor.clone(), tokens);
     }
     Ok(tokens_by_secret_id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_recorded_mount_is_tried_first() {
-        let mounts = [("", "auth/approle/"), ("eu", "auth/approle/")].map(|(namespace, path)| AuthMount {
-            namespace: namespace.to_owned(),
-            path: path.to_owned(),
-            method: "approle".to_owned(),
-            accessor: String::new(),
-            former_paths: Vec::new(),
-        });
-        for (name, namespace) in [
-            ("a1 of auth/approle/role/Web", ""),
-            ("a1 of eu/auth/approle/role/web", "eu"),
-        ] {
-            let locations = SecretId::locations(name, &mounts);
-            let first = &locations[0];
-            assert_eq!((locations.len(), first.mount.namespace.as_str()), (2, namespace));
-            assert_eq!((first.role.as_str(), first.accessor.as_str()), ("web", "a1"));
-        }
-        assert!(SecretId::locations("a1", &mounts).is_empty());
-    }
 }

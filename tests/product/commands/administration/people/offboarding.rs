@@ -185,6 +185,43 @@ async fn a_written_value_leaves_the_checklist_once_every_field_is_replaced() {
 }
 
 #[tokio::test]
+async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() {
+    let (cluster, root) = start().await;
+    write_policy(&root, "creator", &[("auth/approle/*", "update")]).await;
+    // It may destroy secret IDs, but not look them up.
+    let rules = [
+        ("sys/conclave/audit", "read"),
+        ("auth/+/role/batch/secret-id-accessor/destroy", "update"),
+    ];
+    write_policy(&root, "offboarder", &[OFFBOARDER, &rules].concat()).await;
+    let (offboarder, _) = root.create_token(json!({"policies": ["offboarder"]})).await;
+    let add_mount = async || {
+        providers::enable(&root, "approle").await;
+        let role = json!({"role_id": "batch-role"});
+        root.post("auth/approle/role/batch", role).await.expect(204);
+    };
+    add_mount().await;
+    add_user(&root, "ada", &["creator"]).await;
+    let (ada, _) = log_in(&root, "ada").await;
+    let (lasting, lasting_id) = secret_id(&ada, json!({})).await;
+    let (spent, spent_id) = secret_id(&ada, json!({"num_uses": 1})).await;
+    let login = token_of(&root, approle_login(&root, "approle", &spent).await);
+    root.post("sys/remount", json!({"from": "auth/approle", "to": "auth/moved"}))
+        .await
+        .expect(200);
+    add_mount().await;
+    approle_login(&root, "moved", &lasting).await.expect(200);
+    assert!(works(&login).await);
+
+    let request = json!({"person": "ada", "revoke": [lasting_id, spent_id]});
+    let result = task(&cluster, &offboarder, "people/offboard", request).await;
+    let result = result.expect(200).json();
+    assert_eq!(result["revoked"].as_array().map(Vec::len), Some(2), "{result}");
+    assert!(!works(&login).await, "{result}");
+    approle_login(&root, "moved", &lasting).await.expect(400);
+}
+
+#[tokio::test]
 async fn exactly_the_confirmed_credentials_are_revoked() {
     let (cluster, root) = start().await;
     write_policy(&root, "admin", &[("*", EVERYTHING)]).await;
@@ -221,10 +258,6 @@ async fn exactly_the_confirmed_credentials_are_revoked() {
     let (bob, _) = log_in(&root, "bob").await;
     let password = json!({"password_hash": PASSWORD_HASH});
     root.post("auth/userpass/users/cy/password", password)
-        .await
-        .expect(204);
-    // A spent secret ID cannot be looked up, so only the mount's former path tells it from this one.
-    root.post("sys/auth/another", json!({"type": "approle"}))
         .await
         .expect(204);
     root.post("sys/remount", json!({"from": "auth/approle", "to": "auth/moved"}))
