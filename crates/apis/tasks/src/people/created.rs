@@ -160,15 +160,7 @@ impl<'a> Inventory<'a> {
         filter.extend(principals.into_iter().map(|principal| ("creator", principal)));
         let (mut all_tokens, mut unattributed) = (Vec::new(), 0);
         for namespace in &self.namespaces {
-            let subject = format!(
-                "Tokens in the namespace {}",
-                if namespace.is_empty() { "root" } else { namespace }
-            );
-            let found = tokens::search(&inquiry.api.in_namespace(namespace), &filter).await;
-            let found = inquiry.tolerate(&subject, found)?.unwrap_or_default();
-            if found.is_truncated {
-                inquiry.note(&subject, &format!("the search stopped at {}", found.tokens.len()));
-            }
+            let found = tokens::search_namespace(inquiry, namespace, &filter).await?;
             unattributed += found.unattributed;
             all_tokens.extend(found.tokens);
         }

@@ -51,6 +51,10 @@ pub fn show(api: Api, request: PersonRequest) -> Running<PersonDetails> {
                 entity: None,
             });
         }
+        let own = match own {
+            Some(tokens) => Some(with_descendants(&inquiry, &holder, tokens).await?),
+            None => None,
+        };
         let mut live = LiveView {
             effective_access: Some(effective::of_person(&inquiry.api, entity_id, queries).await),
             leases: dynamic_credentials::leases(&inquiry, own.as_deref()).await?,
@@ -80,6 +84,25 @@ pub fn show(api: Api, request: PersonRequest) -> Running<PersonDetails> {
         })
     }
     .boxed()
+}
+
+/// Adds the children of their tokens that are in the namespaces below.
+async fn with_descendants(
+    inquiry: &Inquiry,
+    holder: &Holder,
+    mut own: Vec<Token>,
+) -> Result<Vec<Token>, TaskError> {
+    if own.is_empty() {
+        return Ok(own);
+    }
+    for namespace in &inquiry.namespaces_from(inquiry.api.namespace()).await?[1..] {
+        own.extend(
+            tokens::search_namespace(inquiry, namespace, &holder.filter())
+                .await?
+                .tokens,
+        );
+    }
+    Ok(holder.partition(own).0)
 }
 
 async fn suggested_links(inquiry: &Inquiry, account: &Account) -> Result<Vec<Question>, TaskError> {

@@ -62,11 +62,21 @@ pub(super) async fn leases(
             "without audit or operate, only the mounts that your policies name were searched",
         );
     }
-    let parameters = Vec::from_iter(accessors.iter().map(|accessor| ("accessor", *accessor)));
-    let mut reports = BTreeMap::new();
     // Without tokens, the response still tells whether there is an AWS mount.
-    for part in selection_batches(&parameters) {
-        let data = inquiry.api.query("sys/internal/ui/token-leases", part).await;
+    let mut parameters = BTreeMap::from([(inquiry.api.namespace(), Vec::new())]);
+    for token in tokens {
+        parameters
+            .entry(&token.namespace)
+            .or_default()
+            .push(("accessor", token.accessor.as_str()));
+    }
+    let (mut requests, mut reports) = (Vec::new(), BTreeMap::new());
+    for (namespace, parameters) in &parameters {
+        requests
+            .extend(selection_batches(parameters).map(|part| (inquiry.api.in_namespace(namespace), part)));
+    }
+    for (api, part) in requests {
+        let data = api.query("sys/internal/ui/token-leases", part).await;
         let search = data.and_then(|data| parse::<LeaseSearch>(data.unwrap_or_default()));
         let search = inquiry.tolerate(SUBJECT, search)?.unwrap_or_default();
         if search.has_aws {
@@ -98,6 +108,9 @@ pub(super) async fn leases(
         report.users.retain(|user| {
             AuditIdentity::accessor_of(&user.obtained_by).is_some_and(|accessor| accessors.contains(accessor))
         });
+        report
+            .users
+            .sort_by(|user, other| user.username.cmp(&other.username));
         if report.truncated || report.users.len() > LISTED_MAX {
             inquiry.note(&subject, "there are too many to list");
         }

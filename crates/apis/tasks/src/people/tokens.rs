@@ -2,7 +2,7 @@
 
 use super::{
     directory::Account,
-    inquiry::{parse, time_ms},
+    inquiry::{Inquiry, parse, time_ms},
     step,
 };
 use crate::{Api, TaskError, permissions::Permissions};
@@ -200,6 +200,27 @@ pub(super) async fn require_permissions(api: &Api, permissions: &mut Permissions
 /// The tokens of `api`'s namespace that match the filter, which must not be empty.
 pub(super) async fn search(api: &Api, filter: &TokenFilter) -> Result<FoundTokens, TaskError> {
     search_where(api, filter, &|_| true).await
+}
+
+/// The same in one of several namespaces. What it cannot search is unknown.
+pub(super) async fn search_namespace(
+    inquiry: &Inquiry,
+    namespace: &str,
+    filter: &TokenFilter,
+) -> Result<FoundTokens, TaskError> {
+    let subject = format!(
+        "Tokens in the namespace {}",
+        if namespace.is_empty() { "root" } else { namespace }
+    );
+    let result = search(&inquiry.api.in_namespace(namespace), filter).await;
+    let result = inquiry.tolerate(&subject, result)?.unwrap_or_default();
+    if result.is_truncated {
+        inquiry.note(
+            &subject,
+            &format!("the search stopped at {}", result.tokens.len()),
+        );
+    }
+    Ok(result)
 }
 
 /// Drops the tokens that are not wanted, so that any number of those cannot hide one that is.

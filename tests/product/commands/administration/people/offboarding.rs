@@ -202,7 +202,7 @@ async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() 
     };
     add_mount().await;
     add_user(&root, "ada", &["creator"]).await;
-    let (ada, _) = log_in(&root, "ada").await;
+    let (ada, id) = log_in(&root, "ada").await;
     let (lasting, lasting_id) = secret_id(&ada, json!({})).await;
     let (spent, spent_id) = secret_id(&ada, json!({"num_uses": 1})).await;
     let login = token_of(&root, approle_login(&root, "approle", &spent).await);
@@ -213,7 +213,7 @@ async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() 
     approle_login(&root, "moved", &lasting).await.expect(200);
     assert!(works(&login).await);
 
-    let request = json!({"person": "ada", "revoke": [lasting_id, spent_id]});
+    let request = json!({"person": id, "revoke": [lasting_id, spent_id]});
     let result = task(&cluster, &offboarder, "people/offboard", request).await;
     let result = result.expect(200).json();
     assert_eq!(result["revoked"].as_array().map(Vec::len), Some(2), "{result}");
@@ -272,7 +272,12 @@ async fn exactly_the_confirmed_credentials_are_revoked() {
         5,
         &["has no kind"],
     );
-    ada.post("eu/auth/token/create", json!({})).await.expect(200);
+    let (_, child_id) = token_at(&ada, "eu/auth/token/create").await;
+    let shown = cli.json("user show ada")["credentials"].to_string();
+    assert!(
+        shown.contains(&child_id) && !shown.contains(&abroad_id),
+        "{shown}"
+    );
     let plan = cli.json("user offboard ada --dry-run");
     let result = cli.json("user offboard ada --yes");
     assert_eq!(plan["token_count"], result["token_count"]);
