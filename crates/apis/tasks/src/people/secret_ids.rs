@@ -29,8 +29,16 @@ pub(super) struct SecretId {
     pub accessor: String,
     /// The other mounts where it may be, unless a lookup has found it. They are in the same namespace.
     other_mounts: Vec<AuthMount>,
-    /// Whether it may be valid although no lookup has found it.
-    is_unverified: bool,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Valid,
+    /// It may be valid, but a lookup failed.
+    Unverified,
+    /// Only the tokens of its logins may remain.
+    Ended,
 }
 
 impl SecretId {
@@ -40,7 +48,7 @@ impl SecretId {
             role: role.to_owned(),
             accessor: accessor.to_owned(),
             other_mounts: Vec::new(),
-            is_unverified: false,
+            state: State::Valid,
         }
     }
 
@@ -64,6 +72,7 @@ impl SecretId {
             return Ok(None);
         };
         let mut guess = Self::new(first_mount, &role, accessor);
+        guess.state = State::Ended;
         guess.other_mounts = candidates.iter().skip(1).copied().cloned().collect();
         if !may_be_valid {
             return Ok(Some((guess, None)));
@@ -71,17 +80,17 @@ impl SecretId {
         let likely_count = candidates.len();
         candidates.extend(unlikely_mounts);
         for (index, mount) in candidates.into_iter().enumerate() {
-            if guess.is_unverified && index >= likely_count {
+            if guess.state == State::Unverified && index >= likely_count {
                 break;
             }
             let secret_id = Self::new(mount, &role, accessor);
             match inquiry.tolerate(SUBJECT, secret_id.look_up(&inquiry.api).await)? {
                 Some(Some(credential)) => return Ok(Some((secret_id, Some(credential)))),
                 Some(None) => {}
-                None => guess.is_unverified = true,
+                None => guess.state = State::Unverified,
             }
         }
-        let credential = guess.is_unverified.then(|| guess.to_credential());
+        let credential = (guess.state == State::Unverified).then(|| guess.to_credential());
         Ok(Some((guess, credential)))
     }
 
@@ -91,10 +100,14 @@ impl SecretId {
 
     /// Describes it without a lookup.
     pub(super) fn to_credential(&self) -> Credential {
+        let roles = Vec::from_iter(
+            self.mounts()
+                .map(|mount| format!("{}role/{}", mount.path, self.role)),
+        );
         Credential {
             id: format!("{}:{}", CredentialKind::SecretId.as_str(), self.accessor),
             kind: CredentialKind::SecretId,
-            description: format!("of {}role/{}", self.mount.path, self.role),
+            description: format!("of {}", roles.join(" or ")),
             namespace: self.mount.namespace.clone(),
             created_ms: None,
             expires_ms: None,
@@ -149,12 +162,13 @@ impl SecretId {
 
     /// Destroys it, if it is still valid.
     pub(super) async fn destroy(&self, api: &Api) -> Result<(), TaskError> {
-        let mut result = match self.is_unverified {
-            true => Err(TaskError::conflict(format!(
+        let mut result = match self.state {
+            State::Ended => return Ok(()),
+            State::Unverified => Err(TaskError::conflict(format!(
                 "it is not at {}, and could not be looked up",
                 self.mount.path
             ))),
-            false => Ok(()),
+            State::Valid => Ok(()),
         };
         for mount in self.mounts() {
             match self.send(api, mount, "destroy").await {

@@ -188,10 +188,10 @@ async fn a_written_value_leaves_the_checklist_once_every_field_is_replaced() {
 async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() {
     let (cluster, root) = start().await;
     write_policy(&root, "creator", &[("auth/approle/*", "update")]).await;
-    // It may destroy secret IDs, but not look them up.
+    // It may destroy secret IDs only in the moved mount, and look none up.
     let rules = [
         ("sys/conclave/audit", "read"),
-        ("auth/+/role/batch/secret-id-accessor/destroy", "update"),
+        ("auth/moved/role/batch/secret-id-accessor/destroy", "update"),
     ];
     write_policy(&root, "offboarder", &[OFFBOARDER, &rules].concat()).await;
     let (offboarder, _) = root.create_token(json!({"policies": ["offboarder"]})).await;
