@@ -5,7 +5,10 @@ use super::{
     formats::{Certificate, foreign_krl, krl_entries, sample_keys},
     inventory, read, sign, start, with_key, write_role,
 };
-use crate::replication::time::{DAY_S, assert_from_now};
+use crate::{
+    engines::pki::listener_address,
+    replication::time::{DAY_S, assert_from_now},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::send, vault::Vault};
 use serde_json::{Value, json};
@@ -125,13 +128,9 @@ async fn the_ca_and_krl_survive_a_move_and_a_rotation_and_need_tls() {
         .body;
     assert_eq!(Vec::from_iter(krl_entries(&krl)), [certificate.entry()]);
 
-    let runtime = fs::read(cluster.node(0).data_dir.join("runtime.json")).expect("the runtime file");
-    let runtime: Value = serde_json::from_slice(&runtime).expect("JSON");
+    let address = listener_address(&cluster).await;
     for route in ["krl", "public_key", "public_keys"] {
-        let url = format!(
-            "http://{}/v1/team/moved/{route}",
-            runtime["pki"].as_str().expect("an address")
-        );
+        let url = format!("http://{address}/v1/team/moved/{route}");
         send(cluster.http(None).get(url)).await.expect(404);
     }
 
