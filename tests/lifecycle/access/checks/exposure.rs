@@ -11,10 +11,15 @@ pub(super) fn check(evidence: &Evidence<'_>, verdicts: &mut Verdicts) {
     let Evidence { company, outcome, .. } = evidence;
     let Some(holder) = &outcome.offboarded else { return };
     let result = &outcome.response.json;
-    let report = company.conclave.report(
-        "exposure?assess_writes=true",
-        json!({"identity": result["exposure_identity"]}),
-    );
+    // What a login did before an unlink is in the report of its former entity.
+    let identities = [&result["exposure_identity"]]
+        .into_iter()
+        .chain(items(&result["other_exposure_identities"]));
+    let report = Vec::from_iter(identities.flat_map(|identity| {
+        company
+            .conclave
+            .report("exposure?assess_writes=true", json!({"identity": identity}))
+    }));
     let questions = items(&result["open_questions"]);
     let names_links = questions.iter().any(|question| question["kind"] == "share-links");
     for directory in DIRECTORIES {
@@ -37,7 +42,10 @@ pub(super) fn check(evidence: &Evidence<'_>, verdicts: &mut Verdicts) {
                 (false, Some(_)) => "another login",
                 (false, None) => "their certificate",
             };
-            let is_listed = items(&result["rotate"]).iter().any(|item| item["path"] == path);
+            let other_plan = plan_of_linked_person(company, &credential.id, result);
+            let is_listed = items(&other_plan.as_ref().unwrap_or(result)["rotate"])
+                .iter()
+                .any(|item| item["path"] == path);
             verdicts.require(
                 is_listed || evidence.names_origin(&["unknown"], credential),
                 &format!("the secrets to rotate lack one that {source} saw"),
@@ -52,6 +60,17 @@ pub(super) fn check(evidence: &Evidence<'_>, verdicts: &mut Verdicts) {
         }
     }
     check_gaps(company, result, verdicts);
+}
+
+/// A certificate that is linked to someone other than the offboarded person is in the checklist of that person.
+fn plan_of_linked_person(company: &Company, principal: &str, result: &Value) -> Option<Value> {
+    let lookup = json!({"certificate_principal": principal});
+    let entity = company.conclave.write("identity/lookup/entity", lookup).json;
+    let id = &entity["data"]["id"];
+    (id.is_string() && *id != result["person"]["id"]).then(|| {
+        let request = json!({"person": id, "dry_run": true});
+        company.conclave.task("people/offboard", request).json
+    })
 }
 
 /// Without this, a product that always says "unknown" would pass.

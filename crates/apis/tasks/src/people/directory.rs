@@ -246,15 +246,23 @@ impl Account {
             .collect()
     }
 
+    /// [`Self::similar_names`], and those of their accounts that have passed to someone else. A certificate keeps its name.
+    pub(super) fn certificate_names(&self) -> BTreeSet<String> {
+        let mut names = self.similar_names();
+        for name in self.aliases.values().filter_map(former_name) {
+            names.extend([name, name.split('@').next().unwrap_or(name)].map(str::to_lowercase));
+        }
+        names
+    }
+
     /// The name by which an LDAP or GitHub method maps them. An LDAP alias can be a DN instead.
     pub(super) fn user_name<'a>(&'a self, login: &'a PersonLogin) -> &'a str {
         let alias = self
             .aliases
             .get(&login.accessor)
             .filter(|_| login.method == "ldap");
-        // The name of a former account has passed to someone else.
-        let alias = alias.filter(|alias| !alias.name.ends_with(&format!("(former {})", alias.id)));
         alias
+            .filter(|alias| former_name(alias).is_none())
             .and_then(|alias| alias.metadata.get("name"))
             .unwrap_or(&login.name)
     }
@@ -295,6 +303,11 @@ pub(super) fn is_behind_caller(inquiry: &Inquiry, principal: &str) -> bool {
 /// The kind of provider that has a login's account, if its auth method was removed.
 pub(super) fn removed_provider(login: &PersonLogin) -> Option<AuthKind> {
     AuthKind::provider_of_accessor(&login.accessor).filter(|_| login.mount.is_empty())
+}
+
+/// The name that an account had until it passed to someone else.
+fn former_name(alias: &Alias) -> Option<&str> {
+    alias.name.strip_suffix(&format!(" (former {})", alias.id))
 }
 
 pub(super) fn former_entities(alias: &Alias) -> BTreeSet<&str> {

@@ -76,7 +76,7 @@ pub(super) async fn granted_principals(inquiry: &Inquiry, account: &Account) -> 
         return Ok(GrantList::default());
     }
     let list = inquiry.tolerate(SUBJECT, inquiry.api.native_get::<GrantList>("grants").await)?;
-    let (mut list, names) = (list.unwrap_or_default(), account.similar_names());
+    let (mut list, names) = (list.unwrap_or_default(), account.certificate_names());
     list.grants.retain(|principal, rules| {
         let lowercase = principal.to_lowercase();
         let (kind, name) = lowercase.split_once(':').unwrap_or_default();
@@ -95,7 +95,7 @@ pub(super) async fn audited_principals(
     account: &Account,
 ) -> Result<BTreeSet<String>, TaskError> {
     const SUBJECT: &str = "Certificates with their name";
-    let (mut names, mut principals) = (account.similar_names(), BTreeSet::new());
+    let (mut names, mut principals) = (account.certificate_names(), BTreeSet::new());
     names.extend(
         account
             .person

@@ -186,7 +186,7 @@ async fn cert_roles(
     for name in names.iter().take(CERT_ROLES_MAX) {
         let path = format!("{}certs/{name}", mount.path);
         let role = inquiry.tolerate(&subject, api.read(&path).await)?.flatten();
-        if role.is_some_and(|role| may_accept(&role, &Vec::from_iter(account.similar_names()))) {
+        if role.is_some_and(|role| may_accept(&role, &Vec::from_iter(account.certificate_names()))) {
             let advice = "It may accept a certificate of theirs. If they have one, revoke it with `conclave tls revoke` or a CRL.";
             remaining.push(RemainingAccess {
                 namespace: Some(mount.namespace.clone()),

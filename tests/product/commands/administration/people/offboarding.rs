@@ -222,6 +222,34 @@ async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() 
 }
 
 #[tokio::test]
+async fn a_certificate_is_still_asked_about_once_their_name_has_passed_to_someone_else() {
+    let (cluster, root) = start().await;
+    add_user(&root, "ada", &[]).await;
+    let (_, id) = log_in(&root, "ada").await;
+    let entity = root
+        .get(&format!("identity/entity/id/{id}"))
+        .await
+        .expect(200)
+        .json();
+    let alias_id = text(&entity["data"]["aliases"][0]["id"]);
+    // The first login of a namesake at a provider renames the alias like this.
+    let alias = json!({"name": format!("ada (former {alias_id})")});
+    let response = root
+        .post(&format!("identity/entity-alias/id/{alias_id}"), alias)
+        .await;
+    assert!(response.status < 300, "{}", response.text());
+    let plan = task(
+        &cluster,
+        &root,
+        "people/offboard",
+        json!({"person": id, "dry_run": true}),
+    )
+    .await;
+    let questions = plan.expect(200).json()["open_questions"].to_string();
+    assert!(questions.contains("email:ada@example.org"), "{questions}");
+}
+
+#[tokio::test]
 async fn exactly_the_confirmed_credentials_are_revoked() {
     let (cluster, root) = start().await;
     write_policy(&root, "admin", &[("*", EVERYTHING)]).await;
