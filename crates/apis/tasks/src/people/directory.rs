@@ -231,7 +231,7 @@ impl Account {
         provider.is_some() && !self.has_login_at(&mount.accessor) && self.person.logins.iter().any(is_match)
     }
 
-    /// Their names, those of their certificates, and the local parts of both, in lowercase.
+    /// Their current and former names, those of their certificates, and the local parts of all, in lowercase.
     pub(super) fn similar_names(&self) -> BTreeSet<String> {
         let certificates = self
             .person
@@ -239,6 +239,7 @@ impl Account {
             .iter()
             .filter_map(|principal| Some(principal.split_once(':')?.1));
         let names = self.person.names.iter().map(String::as_str).chain(certificates);
+        let names = names.chain(self.aliases.values().filter_map(former_name));
         let names = names.flat_map(|name| [name, name.split('@').next().unwrap_or(name)]);
         names
             .filter(|name| !name.is_empty() && !name.starts_with("entity_"))
@@ -246,13 +247,9 @@ impl Account {
             .collect()
     }
 
-    /// [`Self::similar_names`], and those of their accounts that have passed to someone else. A certificate keeps its name.
-    pub(super) fn certificate_names(&self) -> BTreeSet<String> {
-        let mut names = self.similar_names();
-        for name in self.aliases.values().filter_map(former_name) {
-            names.extend([name, name.split('@').next().unwrap_or(name)].map(str::to_lowercase));
-        }
-        names
+    /// Whether this is the account to which a provider has given their former name.
+    pub(super) fn has_passed_name_to(&self, login: &PersonLogin) -> bool {
+        self.aliases.get(&login.accessor).and_then(former_name) == Some(&login.name)
     }
 
     /// The name by which an LDAP or GitHub method maps them. An LDAP alias can be a DN instead.

@@ -52,6 +52,12 @@ pub(super) async fn namesakes(
     // Those with the same name come first.
     people.sort_by_cached_key(|person| !names.iter().any(|name| person.matches(name, true)));
     let mut seen_ids = BTreeSet::from_iter(account.entity_ids.iter().chain([&account.person.id]).cloned());
+    people.retain(|person| {
+        !person
+            .logins
+            .iter()
+            .any(|login| account.has_passed_name_to(login))
+    });
     people.retain(|person| !person.is_disabled && seen_ids.insert(person.id.clone()));
     Ok(people)
 }
@@ -76,7 +82,7 @@ pub(super) async fn granted_principals(inquiry: &Inquiry, account: &Account) -> 
         return Ok(GrantList::default());
     }
     let list = inquiry.tolerate(SUBJECT, inquiry.api.native_get::<GrantList>("grants").await)?;
-    let (mut list, names) = (list.unwrap_or_default(), account.certificate_names());
+    let (mut list, names) = (list.unwrap_or_default(), account.similar_names());
     list.grants.retain(|principal, rules| {
         let lowercase = principal.to_lowercase();
         let (kind, name) = lowercase.split_once(':').unwrap_or_default();
@@ -95,7 +101,7 @@ pub(super) async fn audited_principals(
     account: &Account,
 ) -> Result<BTreeSet<String>, TaskError> {
     const SUBJECT: &str = "Certificates with their name";
-    let (mut names, mut principals) = (account.certificate_names(), BTreeSet::new());
+    let (mut names, mut principals) = (account.similar_names(), BTreeSet::new());
     names.extend(
         account
             .person

@@ -13,7 +13,7 @@ use conclave_proto::{
 };
 use conclave_types::name::matches_glob;
 use futures::FutureExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const CERT_ROLES_MAX: usize = 200;
 /// The fields of a cert role that restrict a certificate's names.
@@ -65,6 +65,14 @@ pub(super) async fn find(
     );
     for (principal, rules) in list.grants {
         if account.certificates().all(|linked| *linked != principal) {
+            let lookup = json!({ "certificate_principal": principal });
+            let advice = match directory::look_up(&inquiry.api, &lookup).await {
+                Ok(Some(owner)) => format!(
+                    "It is linked to {}, who would lose it too. Act only if this person also has such a certificate. {advice}",
+                    directory::describe(&owner.person)
+                ),
+                _ => advice.clone(),
+            };
             remaining.push(item(RemainingKind::Grant, &principal, &advice));
             principals.insert(principal);
         } else if rules
@@ -186,7 +194,7 @@ async fn cert_roles(
     for name in names.iter().take(CERT_ROLES_MAX) {
         let path = format!("{}certs/{name}", mount.path);
         let role = inquiry.tolerate(&subject, api.read(&path).await)?.flatten();
-        if role.is_some_and(|role| may_accept(&role, &Vec::from_iter(account.certificate_names()))) {
+        if role.is_some_and(|role| may_accept(&role, &Vec::from_iter(account.similar_names()))) {
             let advice = "It may accept a certificate of theirs. If they have one, revoke it with `conclave tls revoke` or a CRL.";
             remaining.push(RemainingAccess {
                 namespace: Some(mount.namespace.clone()),

@@ -222,7 +222,7 @@ async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() 
 }
 
 #[tokio::test]
-async fn a_certificate_is_still_asked_about_once_their_name_has_passed_to_someone_else() {
+async fn a_name_that_has_passed_to_someone_else_is_still_asked_about() {
     let (cluster, root) = start().await;
     add_user(&root, "ada", &[]).await;
     let (_, id) = log_in(&root, "ada").await;
@@ -238,15 +238,32 @@ async fn a_certificate_is_still_asked_about_once_their_name_has_passed_to_someon
         .post(&format!("identity/entity-alias/id/{alias_id}"), alias)
         .await;
     assert!(response.status < 300, "{}", response.text());
-    let plan = task(
-        &cluster,
-        &root,
-        "people/offboard",
-        json!({"person": id, "dry_run": true}),
-    )
-    .await;
-    let questions = plan.expect(200).json()["open_questions"].to_string();
-    assert!(questions.contains("email:ada@example.org"), "{questions}");
+    let (_, successor_id) = log_in(&root, "ada").await;
+    let other_mount = json!({"type": "userpass"});
+    root.post("sys/auth/other", other_mount).await.expect(204);
+    let user = json!({"password_hash": PASSWORD_HASH});
+    root.post("auth/other/users/ada", user).await.expect(204);
+    let plan = async || {
+        let request = json!({"person": id, "dry_run": true});
+        task(&cluster, &root, "people/offboard", request)
+            .await
+            .expect(200)
+            .json()
+    };
+    let questions = plan().await["open_questions"].to_string();
+    assert!(
+        questions.contains("email:ada@example.org") && questions.contains("ada at auth/other/"),
+        "{questions}"
+    );
+    assert!(!questions.contains(&successor_id), "{questions}");
+
+    let link = json!({"person": successor_id, "login": "email:ada@example.org"});
+    task(&cluster, &root, "people/link", link).await.expect(200);
+    let remaining = plan().await["remaining"].to_string();
+    assert!(
+        remaining.contains(&format!("It is linked to {successor_id}")),
+        "{remaining}"
+    );
 }
 
 #[tokio::test]
