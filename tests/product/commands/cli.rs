@@ -1,7 +1,9 @@
 //! The CLI's contract with users and scripts: input, output and exit codes.
 
 use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
-use conclave_testkit::{BINARY, Identity, TIMEOUT, TestCluster, eventually, setec::Setec};
+use conclave_testkit::{
+    BINARY, Identity, TIMEOUT, TestCluster, eventually, requests::wait_for_log, setec::Setec,
+};
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -540,6 +542,7 @@ async fn logs_are_json_lines_by_default() {
             .setting("log.format", format)
             .start()
             .await;
+        wait_for_log(&cluster, 0, "listening").await;
         let log = std::fs::read_to_string(&cluster.node(0).log).expect("a log");
         let listening = log.lines().find(|line| line.contains("listening"));
         let line = listening.unwrap_or_else(|| panic!("the node logs that it listens:\n{log}"));
