@@ -7,13 +7,14 @@ use crate::{
     HashAlgorithm, SecretBytes, SignatureOptions,
     asn1::fixed_width,
     error::{KeyError, Result},
+    random::RandomSource,
     random_bytes,
 };
 use der::{
     Decode, Encode,
     asn1::{ObjectIdentifier, UintRef},
 };
-use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
+use p256::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier, RandomizedPrehashSigner};
 use ring::{
     rand::SystemRandom,
     signature::{
@@ -107,7 +108,7 @@ impl Curve {
     pub(crate) fn normalize_point(self, point: &[u8]) -> Option<Vec<u8>> {
         with_curve!(self, ecdsa => {
             let key = ecdsa::VerifyingKey::from_sec1_bytes(point).ok()?;
-            Some(key.to_encoded_point(false).as_bytes().into())
+            Some(key.to_sec1_point(false).as_bytes().into())
         })
     }
 
@@ -140,7 +141,7 @@ impl Curve {
                 .verify(input, signature)
                 .is_ok();
         }
-        let digest = self.digest_as_integer(&options.digest(input));
+        let digest = options.digest(input);
         with_curve!(self, ecdsa => ecdsa::VerifyingKey::from_sec1_bytes(point)
             .and_then(|key| key.verify_prehash(&digest, &ecdsa::Signature::from_slice(signature)?))
             .is_ok())
@@ -164,20 +165,6 @@ impl Curve {
             )),
             _ => None,
         }
-    }
-
-    /// The leftmost bits of a digest as an integer of the curve's width (FIPS 186-5, section 6.4.1). The library would
-    /// reject a short digest, such as SHA-256 with P-521, which is Vault's default.
-    fn digest_as_integer(self, digest: &[u8]) -> Vec<u8> {
-        let digest = &digest[..digest.len().min(self.width())];
-        let excess_bits = (8 * digest.len()).saturating_sub(self.bits());
-        let mut integer = vec![0; self.width() - digest.len()];
-        let mut previous = 0;
-        for &byte in digest {
-            integer.push((u16::from_be_bytes([previous, byte]) >> excess_bits) as u8);
-            previous = byte;
-        }
-        integer
     }
 
     pub(crate) fn signature_to_der(self, signature: &[u8]) -> Result<Vec<u8>> {
@@ -205,30 +192,28 @@ pub(crate) enum EcdsaKey {
 impl EcdsaKey {
     pub(crate) fn public_point(&self) -> Vec<u8> {
         match self {
-            Self::P224(key) => key.verifying_key().to_encoded_point(false).as_bytes().into(),
-            Self::P256(key) => key.verifying_key().to_encoded_point(false).as_bytes().into(),
-            Self::P384(key) => key.verifying_key().to_encoded_point(false).as_bytes().into(),
-            Self::P521(key) => p521::ecdsa::VerifyingKey::from(key)
-                .to_encoded_point(false)
-                .as_bytes()
-                .into(),
+            Self::P224(key) => key.verifying_key().to_sec1_point(false).as_bytes().into(),
+            Self::P256(key) => key.verifying_key().to_sec1_point(false).as_bytes().into(),
+            Self::P384(key) => key.verifying_key().to_sec1_point(false).as_bytes().into(),
+            Self::P521(key) => key.verifying_key().to_sec1_point(false).as_bytes().into(),
         }
     }
 
-    /// The nonce is deterministic (RFC 6979) except on P-521, where it is random.
+    /// Signs the leftmost bits of a digest of any length (FIPS 186-5, section 6.4.1). The nonce is deterministic
+    /// (RFC 6979) except on P-521, where it is random.
     pub(crate) fn sign_digest(&self, digest: &[u8]) -> Result<Vec<u8>> {
         let signature = match self {
             Self::P224(key) => key
-                .sign_prehash(&Curve::P224.digest_as_integer(digest))
+                .sign_prehash(digest)
                 .map(|signature: p224::ecdsa::Signature| signature.to_bytes().to_vec()),
             Self::P256(key) => key
-                .sign_prehash(&Curve::P256.digest_as_integer(digest))
+                .sign_prehash(digest)
                 .map(|signature: p256::ecdsa::Signature| signature.to_bytes().to_vec()),
             Self::P384(key) => key
-                .sign_prehash(&Curve::P384.digest_as_integer(digest))
+                .sign_prehash(digest)
                 .map(|signature: p384::ecdsa::Signature| signature.to_bytes().to_vec()),
             Self::P521(key) => key
-                .sign_prehash(&Curve::P521.digest_as_integer(digest))
+                .sign_prehash_with_rng(&mut RandomSource::default(), digest)
                 .map(|signature: p521::ecdsa::Signature| signature.to_bytes().to_vec()),
         };
         signature.map_err(|_| SIGNING_FAILED)

@@ -17,7 +17,7 @@ pub(crate) fn fill(bytes: &mut [u8]) -> Result<()> {
     result.map_err(|_| KeyError::Internal("the operating system returned no random bytes"))
 }
 
-/// The random source of the `rsa` library. It fails after a cancellation, which stops a key generation at its next prime.
+/// The random source of RustCrypto's libraries. It fails after a cancellation, which stops a key generation at its next prime.
 #[derive(Default)]
 pub(crate) struct RandomSource(pub(crate) Cancellation);
 

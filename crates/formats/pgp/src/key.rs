@@ -12,11 +12,11 @@ use pgp::{
     packet::{Packet, PacketParser, PublicKey, PublicSubkey, Signature, SignatureType},
     ser::Serialize,
     types::{
-        EcdhPublicParams, EcdsaPublicParams, EncryptionKey, KeyDetails, KeyVersion, PublicParams, Tag,
-        Timestamp,
+        EcdhPublicParams, EcdhPublicParamsCurve, EcdsaPublicParams, EncryptionKey, KeyDetails, KeyVersion,
+        PublicParams, Tag, Timestamp,
     },
 };
-use rand_core::OsRng;
+use rand::{rand_core::UnwrapErr, rngs::SysRng};
 use zeroize::Zeroizing;
 
 /// An OpenPGP message.
@@ -154,13 +154,12 @@ fn without_trust_packets(bytes: &[u8]) -> Vec<u8> {
 fn unsupported_algorithm_error(key: &impl KeyDetails) -> Option<PgpKeyError> {
     let algorithm = match key.public_params() {
         PublicParams::Elgamal(_) => "ElGamal",
-        PublicParams::ECDH(
-            EcdhPublicParams::Brainpool256 { .. }
-            | EcdhPublicParams::Brainpool384 { .. }
-            | EcdhPublicParams::Brainpool512 { .. },
-        ) => "a Brainpool curve",
         PublicParams::ECDSA(EcdsaPublicParams::Unsupported { .. })
-        | PublicParams::ECDH(EcdhPublicParams::Unsupported { .. }) => "a Brainpool or other uncommon curve",
+        | PublicParams::ECDH(EcdhPublicParams {
+            curve_params:
+                EcdhPublicParamsCurve::Brainpool512 { .. } | EcdhPublicParamsCurve::Unsupported { .. },
+            ..
+        }) => "brainpoolP512r1 or another uncommon curve",
         _ => return None,
     };
     Some(PgpKeyError::UnsupportedAlgorithm(algorithm))
@@ -177,9 +176,10 @@ fn encrypt(key: &impl EncryptionKey, plaintext: &[u8]) -> Option<Vec<u8>> {
     let plaintext = Bytes::from_owner(Zeroizing::new(plaintext.to_vec()));
     // SEIPD version 1 is the format that all OpenPGP implementations read.
     let message = MessageBuilder::from_bytes("", plaintext);
-    let mut message = message.seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
-    message.encrypt_to_key(OsRng, key).ok()?;
-    message.to_vec(OsRng).ok()
+    let mut random = UnwrapErr(SysRng);
+    let mut message = message.seipd_v1(&mut random, SymmetricKeyAlgorithm::AES256);
+    message.encrypt_to_key(&mut random, key).ok()?;
+    message.to_vec(&mut random).ok()
 }
 
 /// Returns the newest valid self-signature. Third-party signatures are ignored.
@@ -264,7 +264,7 @@ mod tests {
                 .build();
             builder.subkey(part.unwrap());
         }
-        builder.build().unwrap().generate(OsRng).unwrap()
+        builder.build().unwrap().generate(&mut rand::rng()).unwrap()
     }
 
     fn exported(key: &SignedPublicKey) -> Vec<u8> {
@@ -340,12 +340,10 @@ mod tests {
     #[test]
     fn backup_exports_are_read_and_unsupported_algorithms_are_named() {
         let read = |name| PgpKey::read(&example_key(name));
-        read("backup").unwrap().encrypt("a share").unwrap();
-        for (name, algorithm) in [
-            ("brainpool", "Brainpool"),
-            ("brainpool_subkey", "Brainpool"),
-            ("elgamal", "ElGamal"),
-        ] {
+        for name in ["backup", "brainpool", "brainpool_subkey"] {
+            read(name).unwrap().encrypt("a share").unwrap();
+        }
+        for (name, algorithm) in [("brainpool512", "brainpoolP512r1"), ("elgamal", "ElGamal")] {
             let message = read(name).err().unwrap().to_string();
             assert!(message.contains(algorithm), "{name}: {message}");
         }

@@ -8,7 +8,6 @@ use pgp::{
     ser::Serialize,
     types::{KeyDetails, Password},
 };
-use rand_core::OsRng;
 use std::{
     fs,
     process::{Command, Output},
@@ -43,7 +42,7 @@ impl PgpHolder {
             .subkey(part)
             .build()
             .expect("a kind of key");
-        let key = params.generate(OsRng).expect("a key");
+        let key = params.generate(&mut rand::rng()).expect("a key");
         Self {
             exported: base64_lines(&key.to_public_key().to_bytes().expect("bytes")),
             fingerprint: key.fingerprint().to_string(),

@@ -4,6 +4,7 @@ mod backups;
 mod bad_input;
 #[cfg(feature = "fast-rsa")]
 mod fast_rsa;
+mod prehashed;
 mod private_keys;
 mod stored;
 mod vault;
