@@ -208,8 +208,8 @@ impl Node {
             .app
             .identifier
             .add_certificate_check(Arc::new(ClientRevocations { app, tls }));
-        tasks::spawn_all(&supervisor, &components, sockets, backends);
 
+        // This precedes the first response. Connections wait at the bound sockets meanwhile.
         runtime_file
             .write(&components.config.data_dir)
             .map_err(|error| start_error(RuntimeFile::NAME, error))?;
@@ -222,6 +222,7 @@ impl Node {
             metrics = %runtime_file.metrics,
             "listening"
         );
+        tasks::spawn_all(&supervisor, &components, sockets, backends);
         Ok(Self {
             components,
             supervisor,

@@ -7,7 +7,7 @@ mod issuers;
 pub(crate) mod leaf;
 mod revocation;
 
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, vault::Vault};
+use conclave_testkit::{TestCluster, vault::Vault};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::{Value, json};
 use std::fs;
@@ -106,11 +106,10 @@ pub(crate) fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
 
-/// The address of the first node's `pki.listen`. A node serves requests shortly before it writes its addresses.
-pub(crate) async fn listener_address(cluster: &TestCluster) -> String {
+/// The address of the first node's `pki.listen`.
+pub(crate) fn listener_address(cluster: &TestCluster) -> String {
     let file = cluster.node(0).data_dir.join("runtime.json");
-    let read_file = async || fs::read(&file).map_err(|error| error.to_string());
-    let runtime = eventually("the node writes its addresses", TIMEOUT, read_file).await;
+    let runtime = fs::read(file).expect("the runtime file");
     let runtime: Value = serde_json::from_slice(&runtime).expect("JSON");
     text(&runtime["pki"]).to_owned()
 }

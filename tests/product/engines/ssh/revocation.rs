@@ -128,7 +128,7 @@ async fn the_ca_and_krl_survive_a_move_and_a_rotation_and_need_tls() {
         .body;
     assert_eq!(Vec::from_iter(krl_entries(&krl)), [certificate.entry()]);
 
-    let address = listener_address(&cluster).await;
+    let address = listener_address(&cluster);
     for route in ["krl", "public_key", "public_keys"] {
         let url = format!("http://{address}/v1/team/moved/{route}");
         send(cluster.http(None).get(url)).await.expect(404);

@@ -24,7 +24,7 @@ async fn its_slow_clients_leave_slots_for_logins() {
         .setting("pki.listen", "127.0.0.1:0")
         .setting("limits.requests_in_flight", "8");
     let cluster = builder.start().await;
-    let (root, address) = (Vault::root(&cluster), listener_address(&cluster).await);
+    let (root, address) = (Vault::root(&cluster), listener_address(&cluster));
     crate::engines::pki::mount(&root, "pki").await;
     let ca = create_ca(&root, "pki").await;
     let head = "POST /v1/pki/ocsp HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n";
@@ -56,7 +56,7 @@ async fn one_address_leaves_permits_for_other_verifiers() {
         .setting("limits.requests_in_flight", "64");
     let cluster = builder.start().await;
     let root = Vault::root(&cluster);
-    let address: SocketAddr = listener_address(&cluster).await.parse().expect("an address");
+    let address: SocketAddr = listener_address(&cluster).parse().expect("an address");
     crate::engines::pki::mount(&root, "pki").await;
     create_ca(&root, "pki").await;
     let head = "POST /v1/pki/ocsp HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n";
@@ -92,7 +92,7 @@ async fn it_serves_only_crls_ocsp_and_ca_certificates() {
     let leaf = issue(&root, "team/pki").await;
     revoke(&root, "team/pki", &leaf).await;
     root.put("a", json!({"key": "value"})).await;
-    let (http, address) = (cluster.http(None), listener_address(&cluster).await);
+    let (http, address) = (cluster.http(None), listener_address(&cluster));
     let url = |path: &str| format!("http://{address}{path}");
 
     let through_a_cache = http
@@ -157,7 +157,7 @@ async fn published_urls_survive_moves_and_the_reuse_of_their_paths() {
     let (root, http, address) = (
         Vault::root(&cluster),
         cluster.http(None),
-        listener_address(&cluster).await,
+        listener_address(&cluster),
     );
     let url = |path: &str| format!("http://{address}/v1/team/{path}");
     let write = async |path: &str, body: Value| call_at(&root, &format!("team/{path}"), body).await;
