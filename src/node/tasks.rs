@@ -142,7 +142,10 @@ fn storage_tasks(node: &Arc<Components>) -> Vec<Task> {
         .with_rounds(),
         restarting("mount-states", node, |node| {
             let mounts = Arc::downgrade(&node.app.mounts);
-            node.app.mount_states.clone().eviction_task(mounts)
+            node.app
+                .mount_states
+                .clone()
+                .eviction_task(mounts, node.app.cluster.changes())
         }),
         restarting("device-sweep", node, |node| {
             let (cluster_name, node_name) = (node.app.cluster_name.clone(), node.app.node_name.clone());

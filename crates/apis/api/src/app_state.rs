@@ -157,6 +157,17 @@ impl AppState {
         Ok(located_mounts)
     }
 
+    /// A state of the whole node that is dropped when it is sealed. It belongs to the root namespace's `sys/` mount.
+    pub async fn node_state<T: Default + Send + Sync + 'static>(&self) -> Result<Arc<T>, OperationError> {
+        let (root, is_system) = (Namespace::root(), |engine: Engine| engine == Engine::System);
+        let system = self
+            .mounts
+            .of_type(&root, is_system, self.deadline())
+            .await?
+            .pop();
+        Ok(self.mount_states.get(&system.ok_or(OperationError::NotFound)?))
+    }
+
     /// The deadline for an operation that starts now. Call it after reading the body, so that a slow upload
     /// does not use up the request timeout.
     pub fn deadline(&self) -> Instant {

@@ -1,5 +1,6 @@
 //! What secrets engines hold in a node's memory for each of their mounts, such as a lock or a short-lived key.
 
+use conclave_cluster::node::Change;
 use conclave_identity::PreconditionGranularity;
 use conclave_jobs::{JobRunner, JobSchedule, TaskFuture};
 use conclave_seal::PlaintextCache;
@@ -10,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{sync::broadcast::Receiver, time::Instant};
 
 /// The state of all mounts on this node. A mount's state is dropped when the node is sealed, and soon after the mount is
 /// disabled or moved, so an engine must be able to start again from the default.
@@ -23,6 +24,8 @@ type States = HashMap<(String, TypeId), MountState>;
 struct MountState {
     located_mount: Arc<LocatedMount>,
     value: Arc<dyn Any + Send + Sync>,
+    /// Whether the mount was found to exist, and no record has changed since.
+    is_checked: bool,
 }
 
 /// Every node evicts from its own memory, so none waits for the leader.
@@ -39,29 +42,44 @@ impl MountStates {
         let state = states.entry(key).or_insert_with(|| MountState {
             located_mount: located_mount.clone(),
             value: Arc::new(T::default()),
+            is_checked: false,
         });
         let value = state.value.clone().downcast();
         value.expect("the key has the value's type")
     }
 
     /// The task that drops the state of mounts that were disabled or moved, or whose namespace was deleted.
-    pub fn eviction_task(self: Arc<Self>, mounts: Weak<Mounts>) -> TaskFuture {
+    pub fn eviction_task(self: Arc<Self>, mounts: Weak<Mounts>, mut changes: Receiver<Change>) -> TaskFuture {
         Box::pin(async move {
             let mut runner = JobRunner::new(mounts, EVICTION);
             while let Some(run) = runner.next_run().await {
-                for (key, located_mount) in self.located_mounts() {
-                    if is_removed(&run.owner, &located_mount).await {
-                        self.lock().remove(&key);
+                if !changes.is_empty() {
+                    changes = changes.resubscribe();
+                    self.lock()
+                        .values_mut()
+                        .for_each(|state| state.is_checked = false);
+                }
+                for (key, located_mount) in self.unchecked_mounts() {
+                    // After an error, the next run decides.
+                    let Some(is_removed) = is_removed(&run.owner, &located_mount).await else {
+                        continue;
+                    };
+                    let mut states = self.lock();
+                    if is_removed {
+                        states.remove(&key);
+                    } else if let Some(state) = states.get_mut(&key) {
+                        state.is_checked = true;
                     }
                 }
             }
         })
     }
 
-    fn located_mounts(&self) -> Vec<((String, TypeId), Arc<LocatedMount>)> {
+    fn unchecked_mounts(&self) -> Vec<((String, TypeId), Arc<LocatedMount>)> {
         let states = self.lock();
         states
             .iter()
+            .filter(|(_, state)| !state.is_checked)
             .map(|(key, state)| (key.clone(), state.located_mount.clone()))
             .collect()
     }
@@ -77,8 +95,8 @@ impl PlaintextCache for MountStates {
     }
 }
 
-/// Whether a mount's path resolves to something else in this node's applied state. After an error, the next run decides.
-async fn is_removed(mounts: &Mounts, located_mount: &LocatedMount) -> bool {
+/// Whether a mount's path resolves to something else in this node's applied state. `None` after an error.
+async fn is_removed(mounts: &Mounts, located_mount: &LocatedMount) -> Option<bool> {
     let (namespace, deadline) = (
         located_mount.namespace.path.as_str(),
         Instant::now() + EVICTION.interval,
@@ -89,7 +107,7 @@ async fn is_removed(mounts: &Mounts, located_mount: &LocatedMount) -> bool {
         PreconditionGranularity::Namespaces,
         deadline,
     );
-    lookup.await.is_ok_and(|resolution| {
+    lookup.await.ok().map(|resolution| {
         let current_mount = resolution.and_then(|resolution| resolution.mounted);
         current_mount.is_none_or(|current_mount| current_mount.mount.accessor != located_mount.mount.accessor)
     })

@@ -7,7 +7,7 @@ use crate::{
 };
 use conclave_api::AppState;
 use conclave_audit::redact_tokens;
-use conclave_jobs::{TaskFuture, record_success};
+use conclave_jobs::{JobOwner, TaskFuture, record_success};
 use conclave_proto::certificates::{
     CertificateHealth, CertificateProblem, ExpiringCertificate, ExpiringIssuer, MissingRevocations,
     StaleList, mount_command,
@@ -28,6 +28,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum pause between two checks, as a multiple of the time that a check takes.
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// While the state is unchanged, the pause is at least this long for each mount, up to [`IDLE_PAUSE_MAX`].
+const IDLE_PAUSE_PER_MOUNT: Duration = Duration::from_millis(250);
+const IDLE_PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 /// How long the first publication of a CRL may take.
 const FIRST_PUBLICATION_MS: u64 = 10 * 60 * 1000;
 
@@ -109,14 +112,24 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
     metrics::register();
     async move {
         let mut pause = INTERVAL / 5;
+        // The applied index of the last complete check, and how long its result stays in use at that index.
+        let mut last_check: Option<(Option<u64>, Instant)> = None;
         loop {
             sleep(pause).await;
-            let start_time = Instant::now();
+            let (applied_index, start_time) = (app.cluster.view().applied_index(), Instant::now());
+            let is_current = |(index, until)| index == applied_index && start_time < until;
+            if app.sealer.is_unsealed() && last_check.is_some_and(is_current) {
+                continue;
+            }
+            last_check = None;
             match evaluate(&app).await {
                 Ok(health) => {
                     metrics::set_status(Some(&health));
                     if health.status.unreadable_mounts.is_empty() {
                         record_success();
+                        let mount_count = u32::try_from(health.status.mounts).unwrap_or(u32::MAX);
+                        let idle_pause = (IDLE_PAUSE_PER_MOUNT * mount_count).min(IDLE_PAUSE_MAX);
+                        last_check = Some((applied_index, start_time + idle_pause));
                     }
                 }
                 Err(error) => {

@@ -7,7 +7,7 @@
 //! | `entry` | the entry point, [`responder`] |
 //! | `quotas` | the rate limits in front of all backends |
 //! | `backend` | descriptors of secrets engines and auth methods |
-//! | `mount_jobs` | their periodic jobs |
+//! | `mount_jobs`, `mount_schedule` | their periodic jobs, and the mounts that those visit |
 //! | `address` | resolves a request's namespace and mount |
 //! | `routes` | the route table and the request pipeline |
 //! | `help`, `openapi` | path help and the OpenAPI document |
@@ -63,6 +63,7 @@ pub mod listing;
 pub mod logins;
 pub mod mount_access;
 pub mod mount_jobs;
+pub mod mount_schedule;
 pub mod native_tokens;
 pub mod openapi;
 mod other_spellings;

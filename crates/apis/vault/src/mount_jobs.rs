@@ -1,9 +1,10 @@
-//! The periodic jobs of backends. Each is a supervised task that visits every mount of its backend, in all namespaces.
+//! The periodic jobs of backends. Each is a supervised task that visits the mounts of its backend, in all namespaces.
 
 use crate::{
     address::{MountAddress, RequestTarget},
     backend::Backends,
     errors::VaultError,
+    mount_schedule::{MountActivity, MountSchedule},
 };
 use conclave_api::AppState;
 use conclave_jobs::{JobRunner, JobSchedule, Task, record_success};
@@ -13,7 +14,10 @@ use conclave_service::{
     operations::{Caller, OperationError},
 };
 use futures::{FutureExt, Stream, future::BoxFuture, stream};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::{sync::watch, time::Instant};
 
 const LOG_TARGET: &str = "conclave::api::vault::mount_jobs";
@@ -40,12 +44,21 @@ pub struct MountRun {
     due_until_ms: u64,
     /// The state time at this run's read barrier, and when that returned.
     barrier_time: (u64, Instant),
+    activity: OnceLock<MountActivity>,
 }
 
 impl MountRun {
     /// Whether this node should now do work that is due at this state time.
     pub fn is_due(&self, due_ms: u64) -> bool {
         due_ms <= self.due_until_ms
+    }
+
+    /// Reports that, unless the state changes, the mount has no work before this state time, or none at all. The job then
+    /// [skips it](crate::mount_schedule). It has no effect if the time is due or the run fails.
+    pub fn set_idle_until(&self, due_ms: Option<u64>) {
+        let _ = self
+            .activity
+            .set(due_ms.map_or(MountActivity::IDLE, MountActivity::IdleUntil));
     }
 
     /// The current state time. It needs no read barrier, because each run starts with one.
@@ -86,7 +99,7 @@ impl MountJobRunner {
         // Work may have become due while the cluster was down.
         let mut runner = runner.triggered_by(unsealings(self.app.sealer.status()));
         while let Some(run) = runner.next_run().await {
-            match self.visit_all(run.delay).await {
+            match self.visit_due(run.delay).await {
                 Ok(()) => record_success(),
                 Err(error) => {
                     let (job, error) = (self.job.name, error.message());
@@ -96,47 +109,57 @@ impl MountJobRunner {
         }
     }
 
-    async fn visit_all(&self, delay: Duration) -> Result<(), VaultError> {
-        let (mut result, mut last_barrier) = (Ok(()), None);
-        for located_mount in self.app.mounts_of_type(|engine| engine == self.engine).await? {
+    async fn visit_due(&self, delay: Duration) -> Result<(), VaultError> {
+        let job = (self.job.name, self.job.schedule.interval);
+        let mut schedule = MountSchedule::start_round(&self.app, job, |engine| engine == self.engine).await?;
+        // A cluster without such mounts pays for no read barrier.
+        if schedule.is_empty() {
+            return Ok(());
+        }
+        let mut barrier_time = self.read_barrier().await?;
+        let (delay_ms, mut result) = (u64::try_from(delay.as_millis()).unwrap_or(u64::MAX), Ok(()));
+        for located_mount in schedule.take_due(barrier_time.0.saturating_sub(delay_ms)) {
             // One mount's failure must not block the others.
-            let mount_result = self.visit(&located_mount, delay, &mut last_barrier).await;
-            result = result.and(mount_result);
+            let visit = self.visit(&located_mount, delay_ms, &mut barrier_time).await;
+            schedule.reschedule(located_mount, *visit.as_ref().unwrap_or(&MountActivity::Busy));
+            result = result.and(visit.map(drop));
         }
         result
+    }
+
+    async fn read_barrier(&self) -> Result<(u64, Instant), OperationError> {
+        let barrier = self.app.cluster.read_barrier(self.app.deadline()).await?;
+        Ok((barrier.now_ms(), Instant::now()))
     }
 
     async fn visit(
         &self,
         located_mount: &LocatedMount,
-        delay: Duration,
-        last_barrier: &mut Option<(u64, Instant)>,
-    ) -> Result<(), VaultError> {
+        delay_ms: u64,
+        barrier_time: &mut (u64, Instant),
+    ) -> Result<MountActivity, VaultError> {
         let app = &self.app;
-        let barrier_time = match last_barrier.filter(|(_, at)| at.elapsed() < BARRIER_AGE_MAX) {
-            Some(barrier_time) => barrier_time,
-            None => {
-                let barrier = app.cluster.read_barrier(app.deadline()).await;
-                *last_barrier.insert((barrier.map_err(OperationError::from)?.now_ms(), Instant::now()))
-            }
-        };
-        let (now_ms, _) = barrier_time;
+        if barrier_time.1.elapsed() >= BARRIER_AGE_MAX {
+            *barrier_time = self.read_barrier().await?;
+        }
         let namespace = located_mount.namespace.path.as_str();
         let target =
             Arc::new(RequestTarget::resolve(app, self.backends, namespace, &located_mount.path).await?);
         let address = MountAddress::from_target(&target);
         let Some(address) = address.filter(|address| address.mounted.mount.engine == self.engine) else {
-            return Ok(());
+            return Ok(MountActivity::Busy);
         };
         let node = app.operations.job_caller();
         let run = MountRun {
             app: app.clone(),
             caller: MountUnchanged::require(&app.mounts, target.clone(), target.preconditions.clone(), node),
             address,
-            due_until_ms: now_ms.saturating_sub(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
-            barrier_time,
+            due_until_ms: barrier_time.0.saturating_sub(delay_ms),
+            barrier_time: *barrier_time,
+            activity: OnceLock::new(),
         };
-        (self.job.run)(&run).await
+        (self.job.run)(&run).await?;
+        Ok(run.activity.into_inner().unwrap_or(MountActivity::Busy))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Limits on tokens and leases are enforced.
 
 mod batch;
+mod idle_mounts;
 mod many_mounts;
 mod mounts;
 mod partial_access;

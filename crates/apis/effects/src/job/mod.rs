@@ -16,10 +16,7 @@ use crate::{
 use conclave_api::AppState;
 use conclave_cluster::model::LeaseId;
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule, TaskFuture, record_success, resume_panic};
-use conclave_service::{
-    mounts::{Engine, Namespace},
-    operations::OperationError,
-};
+use conclave_service::operations::OperationError;
 use conclave_vault::{backend::Backends, errors::VaultError};
 use queue::{AttemptResult, DueEffect, Queue};
 use std::{
@@ -72,18 +69,9 @@ struct Round {
 #[derive(Default)]
 struct RunningJob(Mutex<Weak<Job>>);
 
-/// A state of the whole node that is dropped when it is sealed. It belongs to the root namespace's `sys/` mount.
-pub(crate) async fn node_state<T: Default + Send + Sync + 'static>(
-    app: &AppState,
-) -> Result<Arc<T>, OperationError> {
-    let (root, is_system) = (Namespace::root(), |engine: Engine| engine == Engine::System);
-    let system = app.mounts.of_type(&root, is_system, app.deadline()).await?.pop();
-    Ok(app.mount_states.get(&system.ok_or(OperationError::NotFound)?))
-}
-
 /// The time of this node's last poll, and the effects that it knows to be due. `None`: it does not know.
 pub(crate) async fn due_ids(app: &AppState) -> Result<Option<(u64, Vec<LeaseId>)>, OperationError> {
-    let job = lock(&node_state::<RunningJob>(app).await?.0).upgrade();
+    let job = lock(&app.node_state::<RunningJob>().await?.0).upgrade();
     Ok(job.and_then(|job| {
         let state = lock(&job.state);
         Some((
@@ -99,7 +87,7 @@ pub(crate) async fn dependent_ids(
     snapshot: &Snapshot,
     leases: Vec<LeaseId>,
 ) -> Result<BTreeSet<LeaseId>, OperationError> {
-    let job = lock(&node_state::<RunningJob>(app).await?.0).upgrade();
+    let job = lock(&app.node_state::<RunningJob>().await?.0).upgrade();
     let tracker = job.map(|job| job.tracker.clone()).unwrap_or_default();
     snapshot
         .scan(move |snapshot| Ok(lock(&tracker).candidates(snapshot, &leases)?))
@@ -197,7 +185,7 @@ impl Job {
             delay_ms,
             is_paused,
         });
-        *lock(&node_state::<RunningJob>(app).await?.0) = Arc::downgrade(self);
+        *lock(&app.node_state::<RunningJob>().await?.0) = Arc::downgrade(self);
         Ok(())
     }
 

@@ -9,9 +9,14 @@ use crate::{EffectEngine, job::WarningLimit, metric_definitions, pause, snapshot
 use conclave_api::AppState;
 use conclave_jobs::{JobRunner, JobSchedule, TaskFuture, record_success, resume_panic};
 use conclave_proto::reconciliation::ExternalEffectsReport;
-use conclave_service::mounts::Engine;
+use conclave_service::mounts::{Engine, LocatedMount};
 use conclave_types::calendar;
-use conclave_vault::{backend::Backends, errors::VaultError, key_errors::is_changing};
+use conclave_vault::{
+    backend::Backends,
+    errors::VaultError,
+    key_errors::is_changing,
+    mount_schedule::{MountActivity, MountSchedule},
+};
 use futures::FutureExt;
 use std::{
     sync::{Arc, OnceLock},
@@ -83,7 +88,7 @@ impl ReconcileJob {
         }
         let snapshot = Snapshot::current(&self.app).await?;
         let mut connections = Vec::new();
-        let search = find_connections(&self.app, self.backends, &mut connections).await;
+        let search = self.find_checked_connections(&mut connections).await;
         let stored_results = results(&connections, &snapshot);
         for connection in connections {
             if connection.generation().is_some()
@@ -107,26 +112,55 @@ impl ReconcileJob {
         )));
         Ok(())
     }
+
+    /// Adds at least the connections that are checked. One mount's error does not hide the others.
+    async fn find_checked_connections(&self, all: &mut Vec<MountConnection>) -> Result<(), VaultError> {
+        let (app, backends) = (&self.app, self.backends);
+        let job = ("external-reconciliation", SCHEDULE.interval);
+        let mut schedule =
+            MountSchedule::start_round(app, job, |engine| has_effects(backends, engine)).await?;
+        let is_checked =
+            |connection: &MountConnection| connection.summary.is_enabled && !connection.is_dormant;
+        let mut result = Ok(());
+        // Time alone gives an idle mount no work.
+        for mount in schedule.take_due(0) {
+            let connections = mount_connections(app, backends, &mount).await;
+            let activity = match &connections {
+                Ok(connections) if !connections.iter().any(is_checked) => MountActivity::IDLE,
+                _ => MountActivity::Busy,
+            };
+            schedule.reschedule(mount, activity);
+            result = result.and(connections.map(|connections| all.extend(connections)));
+        }
+        result
+    }
 }
 
-/// Adds the connections of all mounts, and drops this node's watches of those that are changed or deleted. One mount's error does
-/// not hide the others.
+fn has_effects(backends: Backends, engine: Engine) -> bool {
+    !engine.is_login() && EffectEngine::find(backends, engine.name()).is_ok()
+}
+
+/// Lists a mount's connections, and drops this node's watches of those that are changed or deleted.
+async fn mount_connections(
+    app: &Arc<AppState>,
+    backends: Backends,
+    mount: &Arc<LocatedMount>,
+) -> Result<Vec<MountConnection>, VaultError> {
+    let connections = MountConnection::list(app, backends, mount).await?;
+    app.mount_states.get::<Watches>(mount).retain(&connections);
+    Ok(connections)
+}
+
+/// Adds the connections of all mounts. One mount's error does not hide the others.
 async fn find_connections(
     app: &Arc<AppState>,
     backends: Backends,
     all: &mut Vec<MountConnection>,
 ) -> Result<(), VaultError> {
-    let has_effects =
-        |engine: Engine| !engine.is_login() && EffectEngine::find(backends, engine.name()).is_ok();
     let mut result = Ok(());
-    for mount in app.mounts_of_type(has_effects).await? {
-        match MountConnection::list(app, backends, &mount).await {
-            Ok(connections) => {
-                app.mount_states.get::<Watches>(&mount).retain(&connections);
-                all.extend(connections);
-            }
-            Err(error) => result = Err(error),
-        }
+    for mount in app.mounts_of_type(|engine| has_effects(backends, engine)).await? {
+        let connections = mount_connections(app, backends, &mount).await;
+        result = result.and(connections.map(|connections| all.extend(connections)));
     }
     result
 }

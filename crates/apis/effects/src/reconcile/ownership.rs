@@ -3,7 +3,7 @@
 use super::Mark;
 use crate::{
     EffectEngine, EffectScope,
-    job::{lock, node_state},
+    job::lock,
     snapshot::{Snapshot, first_handle_at},
     tombstone::{self, StoredTombstone},
 };
@@ -25,7 +25,7 @@ pub async fn managed_names(
     engine: &EffectEngine,
 ) -> Result<HashSet<String>, VaultError> {
     let (app, mount_type) = (&scope.app, scope.mount.mount.engine);
-    let cache = node_state::<NameCache>(app).await?;
+    let cache = app.node_state::<NameCache>().await?;
     let read = move |snapshot: &Snapshot| {
         let (range, mut cache) = ((first_handle_at(0), usize::MAX), lock(&cache.0));
         let names = cache.entry(mount_type.name()).or_default();

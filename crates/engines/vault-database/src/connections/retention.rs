@@ -69,6 +69,9 @@ fn tidy(run: &MountRun) -> BoxFuture<'_, Result<(), VaultError>> {
             .mount_states
             .get::<Pools>(scope.mount)
             .retain(&connections);
+        if !connections.iter().any(Connection::is_retained) {
+            run.set_idle_until(None);
+        }
         for connection in connections.iter().filter(|connection| connection.is_retained()) {
             if !run.is_due(connection.key.record.created_ms + RETENTION_MIN_MS) {
                 continue;

@@ -109,10 +109,15 @@ async fn visit(run: &MountRun) -> Result<(), VaultError> {
     };
     run.app.mount_states.get::<ReadChecks>(scope.mount).forget_old();
     watch.load_roles(round).await?;
-    watch.load_connections(round).await?;
+    let has_current_connections = watch.load_connections(round).await?;
     watch.report_health(round.now_ms);
     let is_watched = |database: &DatabaseWatch| database.is_watched(round.now_ms);
     if watch.roles.is_empty() && !watch.databases.values().any(is_watched) {
+        if has_current_connections {
+            run.set_idle_until(None);
+        }
+        // The next visit follows a change, so it must not use this copy.
+        watch.connections_loaded_at = None;
         return Ok(());
     }
     match pause::check(&run.app).await {
@@ -162,11 +167,12 @@ impl MountWatch {
         Ok(())
     }
 
-    async fn load_connections(&mut self, round: Round<'_>) -> Result<(), VaultError> {
-        if self
+    /// Returns whether it read them all again.
+    async fn load_connections(&mut self, round: Round<'_>) -> Result<bool, VaultError> {
+        let is_outdated = self
             .connections_loaded_at
-            .is_none_or(|at| at.elapsed() >= CONNECTIONS_RELOAD_INTERVAL)
-        {
+            .is_none_or(|at| at.elapsed() >= CONNECTIONS_RELOAD_INTERVAL);
+        if is_outdated {
             let connections = Connection::list(round.scope).await?;
             for database in self.databases.values_mut() {
                 database.connection = None;
@@ -194,7 +200,7 @@ impl MountWatch {
                 database.probing.retry_now();
             }
         }
-        Ok(())
+        Ok(is_outdated)
     }
 
     fn report_health(&self, now_ms: u64) {

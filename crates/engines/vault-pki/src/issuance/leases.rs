@@ -78,10 +78,14 @@ fn revoke_for_ended_tokens(run: &MountRun) -> BoxFuture<'_, Result<(), VaultErro
             .scan::<EngineLease>(address.namespace_path(), "", app.deadline());
         let (mut scan, mut batch) = (scan.await?, Vec::new());
         let (mut resumed, mut scan_time) = (Instant::now(), Duration::ZERO);
+        let mut has_leases = false;
         while let Some(lease) = scan.next_lease(app.deadline()).await? {
             if lease.content.accessor != address.mounted.mount.accessor {
                 scan.skip_subdirectory(&lease);
-            } else if has_token_ended(app, &lease)? {
+                continue;
+            }
+            has_leases = true;
+            if has_token_ended(app, &lease)? {
                 batch.push(lease);
             }
             if batch.len() == BATCH {
@@ -93,6 +97,10 @@ fn revoke_for_ended_tokens(run: &MountRun) -> BoxFuture<'_, Result<(), VaultErro
         }
         scan_time += resumed.elapsed();
         engine_leases::revoke(app, &run.caller, address, &batch).await?;
+        if !has_leases {
+            run.set_idle_until(None);
+            return Ok(());
+        }
         let pause_ms = u64::try_from((scan_time * PAUSE_FACTOR).as_millis()).unwrap_or(0);
         next_scan
             .time_ms

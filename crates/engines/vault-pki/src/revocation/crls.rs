@@ -228,8 +228,10 @@ fn renew_due(run: &MountRun) -> BoxFuture<'_, Result<(), VaultError>> {
         let scope = Scope::of_job(run);
         let authority = Authority::local(scope.app, scope.mount).await?;
         let config = config::load::<CrlConfig>(scope.app, scope.mount).await?;
+        let (plans, next_due_ms) = due_plans(run, &authority, &config).await?;
+        run.set_idle_until(next_due_ms);
         let mut result = Ok(());
-        for plan in due_plans(run, &authority, &config).await? {
+        for plan in plans {
             // One issuer's failure must not block the others, and the next run sees a concurrent change.
             let publication = plan.current(scope, false).await.map(drop);
             if !is_changing(&publication) {
@@ -241,14 +243,15 @@ fn renew_due(run: &MountRun) -> BoxFuture<'_, Result<(), VaultError>> {
     .boxed()
 }
 
+/// The plans that are due, and the earliest state time at which a CRL is or was due.
 async fn due_plans(
     run: &MountRun,
     authority: &Authority,
     config: &Arc<CrlConfig>,
-) -> Result<Vec<CrlPlan>, VaultError> {
-    let (issuers, mut plans) = (lists::owners(authority), Vec::new());
+) -> Result<(Vec<CrlPlan>, Option<u64>), VaultError> {
+    let (issuers, mut plans, mut next_due_ms) = (lists::owners(authority), Vec::new(), None);
     if issuers.is_empty() || config.disable {
-        return Ok(plans);
+        return Ok((plans, None));
     }
     let snapshot = Scope::of_job(run).certificates().snapshot().await?;
     for issuer in &issuers {
@@ -257,11 +260,12 @@ async fn due_plans(
         };
         let request = plan.request(Scope::of_job(run).app, false)?;
         let due_ms = snapshot.list_due_ms(&request.name, &request.settings)?;
+        next_due_ms = next_due_ms.into_iter().chain(due_ms).min();
         if due_ms.is_some_and(|due_ms| run.is_due(due_ms))
             && lists::withholding_reason(Scope::of_job(run), &snapshot, issuer, config)?.is_none()
         {
             plans.push(plan);
         }
     }
-    Ok(plans)
+    Ok((plans, next_due_ms))
 }

@@ -26,7 +26,10 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 use futures::{FutureExt, future::BoxFuture};
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 /// Of several nodes that rotate one revision of a key, one succeeds.
 pub(crate) const ROTATION_JOB: MountJob = MountJob {
@@ -115,7 +118,13 @@ pub(super) fn version_addition<'a>(description: &'a str, new_version: &'a NewKey
 fn rotate_due_keys(run: &MountRun) -> BoxFuture<'_, Result<(), VaultError>> {
     async move {
         let (store, mut result) = (run.address.store(), Ok(()));
-        let names = key::scan(&run.app, &store, &|record| is_due(run, record)).await?;
+        let next_due_ms = AtomicU64::new(u64::MAX);
+        let is_match = |record: &KeyRecord| {
+            next_due_ms.fetch_min(due_ms(record).unwrap_or(u64::MAX), Ordering::Relaxed);
+            is_due(run, record)
+        };
+        let names = key::scan(&run.app, &store, &is_match).await?;
+        run.set_idle_until(Some(next_due_ms.into_inner()));
         for name in names {
             // One key's failure must not block the others. The next run decides about a key that has changed.
             let rotation = rotate_if_due(run, &store.secret(name)).await;
@@ -150,10 +159,12 @@ async fn rotate_if_due(run: &MountRun, name: &FullName) -> Result<(), VaultError
 }
 
 fn is_due(run: &MountRun, record: &KeyRecord) -> bool {
-    record.settings::<KeySettings>().is_ok_and(|settings| {
-        let period_ms = settings.auto_rotate_period_s.saturating_mul(1_000);
-        period_ms > 0
-            && settings.may_rotate()
-            && run.is_due(record.latest_created_ms.saturating_add(period_ms))
-    })
+    due_ms(record).is_some_and(|due_ms| run.is_due(due_ms))
+}
+
+/// The state time of a key's next automatic rotation.
+fn due_ms(record: &KeyRecord) -> Option<u64> {
+    let settings = record.settings::<KeySettings>().ok()?;
+    let period_ms = settings.auto_rotate_period_s.saturating_mul(1_000);
+    (period_ms > 0 && settings.may_rotate()).then(|| record.latest_created_ms.saturating_add(period_ms))
 }
