@@ -61,6 +61,11 @@ impl MountRun {
             .set(due_ms.map_or(MountActivity::IDLE, MountActivity::IdleUntil));
     }
 
+    /// Reports that the mount has no work until it grants a lease.
+    pub fn set_idle_until_lease(&self) {
+        let _ = self.activity.set(MountActivity::AwaitsLease);
+    }
+
     /// The current state time. It needs no read barrier, because each run starts with one.
     pub fn now_ms(&self) -> u64 {
         let (time_ms, returned_at) = self.barrier_time;

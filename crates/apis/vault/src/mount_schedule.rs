@@ -1,10 +1,11 @@
 //! Selects the mounts that a periodic job visits, so that its cost follows its work and not the number of mounts.
 //!
 //! A mount in which a visit found nothing to do is *idle*. It is visited again when its next work is due, or after the state has changed.
-//! Any applied entry counts as a change, so a job need not list its inputs. To keep unrelated requests cheap, idle mounts are
-//! then rechecked at a limited rate, the longest idle first.
+//! Such rechecks have a limited rate, and begin with the longest idle mount. A changed record, such as a role, is the usual source of new
+//! work, so it causes fast rechecks. Any other entry, even the audit entry of a read, causes slow ones, so a job need not list its inputs.
 
 use conclave_api::AppState;
+use conclave_cluster::node::Change;
 use conclave_service::{
     mounts::{Engine, LocatedMount},
     operations::OperationError,
@@ -16,12 +17,13 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Mutex, OwnedMutexGuard},
+    sync::{Mutex, OwnedMutexGuard, broadcast::Receiver},
     time::Instant,
 };
 
 /// How many idle mounts a job rechecks for each second of its interval.
-const RECHECKS_PER_SECOND: f64 = 100.0;
+const FAST_RECHECKS_PER_SECOND: f64 = 100.0;
+const SLOW_RECHECKS_PER_SECOND: f64 = 5.0;
 /// An idle mount is rechecked at this age even without a change, because a few decisions depend on the time alone.
 const IDLE_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
@@ -29,10 +31,14 @@ const IDLE_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 pub struct MountSchedule<Mount = Arc<LocatedMount>> {
     /// In the order of their last visits.
     entries: VecDeque<Entry<Mount>>,
-    /// The applied index before the mounts were listed.
+    /// The changes of records since the mounts were listed.
+    changes: Option<Receiver<Change>>,
+    /// The applied index before that listing.
     listed_index: Option<u64>,
     listed_count: usize,
-    rechecks_per_round: usize,
+    /// The applied index before this round's visits.
+    round_index: Option<u64>,
+    interval: Duration,
 }
 
 /// What a visit found.
@@ -42,6 +48,8 @@ pub enum MountActivity {
     Busy,
     /// Unless the state changes, it has no work before this state time.
     IdleUntil(u64),
+    /// It has no work until it grants a lease. No record shows that, so any entry causes a fast recheck.
+    AwaitsLease,
 }
 
 impl MountActivity {
@@ -77,12 +85,20 @@ impl MountSchedule {
         is_match: impl Fn(Engine) -> bool + Copy,
     ) -> Result<OwnedMutexGuard<Self>, OperationError> {
         let schedule = app.node_state::<Schedules>().await?.of_job(job, interval);
-        let (mut schedule, applied_index) = (schedule.lock_owned().await, app.cluster.view().applied_index());
+        let mut schedule = schedule.lock_owned().await;
+        // A change is reported after it is applied, so the index below covers it.
+        let has_changed = schedule
+            .changes
+            .as_ref()
+            .is_none_or(|changes| !changes.is_empty());
         // A round that panicked has not returned its mounts.
-        if applied_index != schedule.listed_index || schedule.entries.len() != schedule.listed_count {
+        if has_changed || schedule.entries.len() != schedule.listed_count {
+            let (changes, applied_index) = (app.cluster.changes(), app.cluster.view().applied_index());
             let mounts = app.mounts_of_type(is_match).await?;
             schedule.set_mounts(applied_index, mounts, |mount| &mount.mount.accessor);
+            schedule.changes = Some(changes);
         }
+        schedule.round_index = app.cluster.view().applied_index();
         Ok(schedule)
     }
 }
@@ -91,9 +107,11 @@ impl<Mount> MountSchedule<Mount> {
     fn new(interval: Duration) -> Self {
         Self {
             entries: VecDeque::new(),
+            changes: None,
             listed_index: None,
             listed_count: 0,
-            rechecks_per_round: (interval.as_secs_f64() * RECHECKS_PER_SECOND).ceil() as usize,
+            round_index: None,
+            interval,
         }
     }
 
@@ -106,7 +124,7 @@ impl<Mount> MountSchedule<Mount> {
         self.entries.push_back(Entry {
             mount,
             activity,
-            visited_index: self.listed_index,
+            visited_index: self.round_index,
             visited_at: Instant::now(),
         });
     }
@@ -131,17 +149,22 @@ impl<Mount> MountSchedule<Mount> {
     /// Removes and returns the mounts that this round must visit. Pass each to [`Self::reschedule`] afterwards.
     /// Work is due up to the state time `due_until_ms`.
     pub fn take_due(&mut self, due_until_ms: u64) -> Vec<Mount> {
-        let (mut selected, mut rechecks, now) = (Vec::new(), 0, Instant::now());
+        let (mut selected, now) = (Vec::new(), Instant::now());
+        let per_round = |per_second: f64| (self.interval.as_secs_f64() * per_second).ceil() as usize;
+        let mut fast_rechecks = 0..per_round(FAST_RECHECKS_PER_SECOND);
+        let mut slow_rechecks = 0..per_round(SLOW_RECHECKS_PER_SECOND);
         for entry in mem::take(&mut self.entries) {
-            let is_due = match entry.activity {
+            let is_outdated = entry.visited_index != self.round_index;
+            let is_selected = match entry.activity {
                 MountActivity::Busy => true,
-                MountActivity::IdleUntil(due_ms) => due_ms <= due_until_ms,
+                MountActivity::IdleUntil(due_ms) if due_ms <= due_until_ms => true,
+                MountActivity::AwaitsLease if is_outdated => fast_rechecks.next().is_some(),
+                _ if entry.visited_index < self.listed_index => fast_rechecks.next().is_some(),
+                _ => {
+                    (is_outdated || entry.visited_at + IDLE_AGE_MAX <= now) && slow_rechecks.next().is_some()
+                }
             };
-            let is_recheck = !is_due
-                && rechecks < self.rechecks_per_round
-                && (entry.visited_index != self.listed_index || entry.visited_at + IDLE_AGE_MAX <= now);
-            rechecks += usize::from(is_recheck);
-            if is_due || is_recheck {
+            if is_selected {
                 selected.push(entry.mount);
             } else {
                 self.entries.push_back(entry);
@@ -162,8 +185,10 @@ mod tests {
         (0..count).map(|number| (number.to_string(), "old")).collect()
     }
 
+    /// Applies an entry that changes a record.
     fn apply(schedule: &mut MountSchedule<TestMount>, index: u64, mounts: Vec<TestMount>) {
         schedule.set_mounts(Some(index), mounts, |(accessor, _)| accessor);
+        schedule.round_index = Some(index);
     }
 
     /// Runs a round in which each visit finds `activity`, and returns the visited mounts.
@@ -202,6 +227,20 @@ mod tests {
         let rounds = [(); 4].map(|()| round(&mut schedule, 0, MountActivity::IDLE));
         assert_eq!(rounds.each_ref().map(Vec::len), [100, 100, 50, 0]);
         assert_eq!(rounds.concat(), mounts(250));
+    }
+
+    #[test]
+    fn other_entries_cause_slow_rechecks_unless_a_lease_is_awaited() {
+        for (activity, per_round) in [(MountActivity::IDLE, 5), (MountActivity::AwaitsLease, 100)] {
+            let mut schedule = schedule_of(3 * per_round, activity);
+            assert_eq!(round(&mut schedule, 0, activity), []);
+            let rounds = [2, 3, 4].map(|index| {
+                schedule.round_index = Some(index);
+                round(&mut schedule, 0, activity)
+            });
+            assert_eq!(rounds.each_ref().map(Vec::len), [per_round; 3]);
+            assert_eq!(rounds.concat(), mounts(3 * per_round));
+        }
     }
 
     #[test]

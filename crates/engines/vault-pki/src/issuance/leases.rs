@@ -98,7 +98,7 @@ fn revoke_for_ended_tokens(run: &MountRun) -> BoxFuture<'_, Result<(), VaultErro
         scan_time += resumed.elapsed();
         engine_leases::revoke(app, &run.caller, address, &batch).await?;
         if !has_leases {
-            run.set_idle_until(None);
+            run.set_idle_until_lease();
             return Ok(());
         }
         let pause_ms = u64::try_from((scan_time * PAUSE_FACTOR).as_millis()).unwrap_or(0);
