@@ -43,7 +43,7 @@ enum EncryptionTarget {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PgpKeyError {
     /// The input is not a binary public key. Armored and private keys are rejected too.
-    #[error("it is not a binary public key; export one with `gpg --export`")]
+    #[error("it is not a binary public key, or is incomplete; export one with `gpg --export`")]
     Unreadable,
     /// The input has several keys, so the recipient is ambiguous.
     #[error("it contains several keys; export only one")]
@@ -55,10 +55,14 @@ pub enum PgpKeyError {
     #[error("it has expired")]
     Expired,
     /// The key can only sign, or its encryption subkeys are expired, revoked, too weak or of an unknown kind.
-    #[error("it has no usable encryption key or subkey")]
+    #[error(
+        "it has no usable encryption key or subkey: each is expired, revoked, only for signing, RSA below 2048 bits, or on an unsupported curve"
+    )]
     Unfit,
     /// The key, or every subkey that could be used, has an algorithm that is not implemented.
-    #[error("it uses {0}, which is not supported; use an RSA, Curve25519 or NIST P-256, P-384 or P-521 key")]
+    #[error(
+        "it uses {0}, which is not supported; use RSA, Curve25519, NIST P-256, P-384 or P-521, brainpoolP256r1 or brainpoolP384r1"
+    )]
     UnsupportedAlgorithm(&'static str),
 }
 

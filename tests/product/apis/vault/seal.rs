@@ -8,6 +8,7 @@ use base64::{
 };
 use conclave_testkit::{
     TIMEOUT, TestCluster, eventually,
+    requests::log,
     setec::{TestResponse, send},
     skip,
     vault::Vault,
@@ -46,6 +47,10 @@ async fn a_shamir_seal_is_initialized_unsealed_and_rekeyed() {
     root.at(0).post("sys/seal", json!({})).await.expect(204);
     unseal(&stranger.at(0), &keys).await;
     assert_eq!(root.at(0).fields("app").await.0, json!({"a": "b"}));
+    for node in 0..cluster.len() {
+        let log = log(&cluster, node);
+        assert!(!log.contains("pgp::"), "a stranger's bad key was logged: {log}");
+    }
 }
 
 /// Checks that every node reports that it is uninitialized, and rejects invalid requests.
@@ -93,6 +98,11 @@ async fn assert_uninitialized(cluster: &TestCluster, stranger: &Vault) {
         (
             json!({"secret_shares": 1, "secret_threshold": 1, "root_token_pgp_key": "bm8ga2V5"}),
             "root_token_pgp_key: key 1: it is not a binary public key",
+        ),
+        (
+            // A key packet that ends after its version.
+            json!({"secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["mDME"]}),
+            "or is incomplete",
         ),
         (
             json!({"secret_shares": 1, "secret_threshold": 1, "recovery_shares": 5}),

@@ -129,12 +129,13 @@ impl Write for QueueWriter {
 
 /// Builds the log filter. openraft is limited to `error` unless `log.level` names it: it logs every Raft step
 /// at `info` and every failed attempt at `warn`, which is dozens of lines per second while a node is down.
-/// Conclave logs such a problem once when it starts and once when it ends.
+/// Conclave logs such a problem once when it starts and once when it ends. `pgp` is off, because it logs each bad
+/// packet of a key that an unauthenticated caller sends.
 ///
 /// # Errors
 /// `log.level` is not a valid filter.
 pub fn filter(log: &LogSection) -> Result<EnvFilter, String> {
-    let directives = format!("openraft=error,{},{SECRET_TARGETS_OFF}", log.level);
+    let directives = format!("openraft=error,pgp=off,{},{SECRET_TARGETS_OFF}", log.level);
     let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;
     Ok(filter.add_directive(request_span::directive()))
 }
