@@ -1,7 +1,7 @@
 //! People, offboarding and reports, for LDAP logins and sign-ins to applications.
 
 use super::{Shell, assert_contains, ldap_login, one_node};
-use crate::ldap::server::{Directory, USER_DN};
+use crate::ldap::server::{Directory, USER_DN, user_ldif};
 use conclave_testkit::{setec::send, vault::Vault};
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -153,6 +153,20 @@ async fn offboarding_names_what_only_others_can_end() {
             "report on: entity:",
         ],
     );
+
+    directory.modify(&user_ldif("bob"));
+    bob.run(&ldap_login("bob")).await;
+    let id = result["person"]["id"].as_str().unwrap();
+    let offboard = format!("conclave user offboard {id} --dry-run");
+    let remaining = administrator.json(&offboard).await["remaining"].to_string();
+    assert_contains(
+        &remaining,
+        &[
+            "has given their name bob to another account",
+            "auth/ldap/users/bob",
+        ],
+    );
+    assert!(!remaining.contains("(former"), "{remaining}");
 
     // A directory that accepts connections and never responds does not hold up the task.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -34,6 +34,8 @@ pub(super) const USERPASS: &str = "userpass";
 pub(super) const ALIAS_PATH: &str = "identity/entity-alias";
 /// In an alias's custom metadata: the entities from which it was unlinked, under which its earlier requests are audited.
 pub(super) const FORMER_ENTITIES_KEY: &str = "conclave_former_entities";
+/// Follows the name of an alias once its provider has given that name to another account.
+pub(super) const FORMER_MARK: &str = " (former ";
 /// The kinds of principals that can have a person's name.
 pub(super) const PERSONAL_KINDS: [&str; 6] = ["cn", "email", "dns", "uri", "tailscale", "jwt"];
 
@@ -43,6 +45,11 @@ pub(super) struct Account {
     pub person: Person,
     /// The entity's ID, then those of merged entities and `duplicates`. Empty if there is no entity.
     pub entity_ids: Vec<String>,
+    pub entity_name: String,
+    /// The other names that their aliases had. Only an offboarding looks them up.
+    pub earlier_names: BTreeSet<String>,
+    /// The mount's accessor and the name of each of their aliases in history.
+    pub earlier_logins: BTreeSet<(String, String)>,
     pub policies: Vec<String>,
     pub direct_group_ids: Vec<String>,
     pub inherited_group_ids: Vec<String>,
@@ -125,6 +132,9 @@ impl Account {
         Ok(Self {
             person,
             entity_ids: [entity.id].into_iter().chain(entity.merged_entity_ids).collect(),
+            entity_name: entity.name,
+            earlier_names: BTreeSet::new(),
+            earlier_logins: BTreeSet::new(),
             policies: entity.policies,
             direct_group_ids: entity.direct_group_ids,
             inherited_group_ids: entity.inherited_group_ids,
@@ -238,8 +248,8 @@ impl Account {
             .certificate_principals
             .iter()
             .filter_map(|principal| Some(principal.split_once(':')?.1));
-        let names = self.person.names.iter().map(String::as_str).chain(certificates);
-        let names = names.chain(self.aliases.values().filter_map(former_name));
+        let names = self.person.names.iter().map(String::as_str);
+        let names = names.chain(certificates).chain(self.former_names());
         let names = names.flat_map(|name| [name, name.split('@').next().unwrap_or(name)]);
         names
             .filter(|name| !name.is_empty() && !name.starts_with("entity_"))
@@ -247,9 +257,14 @@ impl Account {
             .collect()
     }
 
-    /// Whether this is the account to which a provider has given their former name.
-    pub(super) fn has_passed_name_to(&self, login: &PersonLogin) -> bool {
-        self.aliases.get(&login.accessor).and_then(former_name) == Some(&login.name)
+    pub(super) fn former_names(&self) -> impl Iterator<Item = &str> {
+        let passed_names = self.aliases.values().filter_map(former_name);
+        passed_names.chain(self.earlier_names.iter().map(String::as_str))
+    }
+
+    /// Their former name at an auth method, if its provider has given that to another account.
+    pub(super) fn passed_name(&self, accessor: &str) -> Option<&str> {
+        self.aliases.get(accessor).and_then(former_name)
     }
 
     /// The name by which an LDAP or GitHub method maps them. An LDAP alias can be a DN instead.
@@ -304,7 +319,7 @@ pub(super) fn removed_provider(login: &PersonLogin) -> Option<AuthKind> {
 
 /// The name that an account had until it passed to someone else.
 fn former_name(alias: &Alias) -> Option<&str> {
-    alias.name.strip_suffix(&format!(" (former {})", alias.id))
+    alias.name.strip_suffix(&format!("{FORMER_MARK}{})", alias.id))
 }
 
 pub(super) fn former_entities(alias: &Alias) -> BTreeSet<&str> {

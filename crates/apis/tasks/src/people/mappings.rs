@@ -106,13 +106,25 @@ pub(super) async fn remaining(
 ) -> Result<Vec<RemainingAccess>, TaskError> {
     let (api, logins) = (inquiry.api.in_namespace(&mount.namespace), &account.person.logins);
     let own_login = logins.iter().find(|login| login.accessor == mount.accessor);
-    let names: BTreeSet<&str> = match own_login {
+    let mut names: BTreeSet<&str> = match own_login {
         Some(login) => BTreeSet::from([account.user_name(login)]),
         None => {
             let names = account.person.names.iter().map(String::as_str);
             names.filter(|name| !name.starts_with("entity_")).collect()
         }
     };
+    // If they have a login here, a name from another method is a colleague's.
+    let was_theirs = |name: &&str| {
+        account
+            .earlier_logins
+            .contains(&(mount.accessor.clone(), (*name).to_owned()))
+    };
+    names.extend(
+        account
+            .former_names()
+            .filter(|name| own_login.is_none() || was_theirs(name)),
+    );
+    names.extend(account.passed_name(&mount.accessor));
     let mut remaining = Vec::new();
     let (users_path, _) = mapping_paths(&mount.path, &mount.method);
     for name in &names {
@@ -120,7 +132,7 @@ pub(super) async fn remaining(
         let mapping = inquiry.tolerate(&format!("The user mappings of {}", mount.path), mapping)?;
         if mapping.flatten().is_some() {
             let advice = format!(
-                "It applies to any account with this name. Remove it with `conclave auth unmap {} --user {}{}`.",
+                "It applies to any account with this name. Unless it is meant for someone else, remove it with `conclave auth unmap {} --user {}{}`.",
                 shell_word(&mount.path),
                 shell_word(name),
                 namespace_option(&mount.namespace)
@@ -132,22 +144,26 @@ pub(super) async fn remaining(
             ));
         }
     }
-    let advice = match own_login {
-        Some(login) if mount.method == LDAP => {
+    let advice = match (own_login, account.passed_name(&mount.accessor)) {
+        (_, Some(name)) if mount.method == LDAP => Some(format!(
+            "The directory has given their name {name} to another account, which is theirs only if it was created again for them. \
+             If their own was renamed, this auth method rejects it, but one that replaces it will not. Disable it in the directory too."
+        )),
+        (Some(login), _) if mount.method == LDAP => {
             let follows_renames = account.provider_ids.iter().any(|id| id.starts_with(&format!("{}/", mount.accessor)));
             Some(directory_advice(inquiry, &api, mount, account.user_name(login), follows_renames).await?)
         }
-        Some(_) => Some(
+        (Some(_), _) => Some(
             "Only GitHub can end their account. Remove them from the organization, or they can log in again with another \
              account in it, or at another auth method or namespace that uses it."
                 .to_owned(),
         ),
-        None if !remaining.is_empty() || logins.iter().any(|login| login.method == mount.method) => Some(
+        (None, _) if !remaining.is_empty() || logins.iter().any(|login| login.method == mount.method) => Some(
             "A first login here would create a new person, whom this offboarding does not block. If they have an account in \
              its directory or organization, end it there."
                 .to_owned(),
         ),
-        None => None,
+        (None, _) => None,
     };
     remaining.extend(advice.map(|advice| item(RemainingKind::Provider, &mount.path, &advice)));
     for access in &mut remaining {
@@ -196,7 +212,8 @@ fn mapping_paths(mount: &str, method: &str) -> (String, String) {
 /// `None` also for a name that no mapping can have.
 async fn read(api: &Api, directory: &str, name: &str) -> Result<Option<Value>, TaskError> {
     let is_github_key = |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
-    let is_impossible = directory.ends_with("/map/users/") && !name.chars().all(is_github_key);
+    let is_impossible =
+        directory.ends_with("/map/users/") && (name.len() > 255 || !name.chars().all(is_github_key));
     if is_impossible || name.split('/').any(|segment| matches!(segment, "" | "." | "..")) {
         return Ok(None);
     }

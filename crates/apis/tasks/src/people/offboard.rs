@@ -7,10 +7,11 @@
 use super::{
     Running,
     administrators::{Cover, Departure},
+    certificates::full_path,
     created::{self, CreatedCredential, Inventory},
     details::{audit_selection, audit_selections},
     directory::{self, Account},
-    exposure,
+    earlier_names, exposure,
     inquiry::Inquiry,
     issued, links, remaining, step,
     tokens::{self, Holder},
@@ -34,6 +35,7 @@ pub fn offboard(api: Api, request: OffboardRequest) -> Running<OffboardResult> {
         let inquiry = Inquiry::begin(api).await?;
         let mut account = directory::resolve_target(&inquiry, &request.person, request.dry_run).await?;
         account.include_duplicates(&inquiry).await?;
+        earlier_names::look_up(&inquiry, &mut account).boxed().await?;
         if account.is_caller(&inquiry) {
             return Err(TaskError::conflict(
                 "you cannot offboard yourself, because the task would lose its permissions halfway; ask another administrator",
@@ -256,17 +258,16 @@ async fn finish(
         |(id, reason): (String, String)| format!("Revoking {id} failed: {}.", reason.trim_end_matches('.'));
     let (mut remaining, mut open_questions) = remaining::find(inquiry, account).boxed().await?;
     for id in &request.rule_out {
-        if open_questions
-            .extract_if(.., |question| question.id == *id)
-            .count()
-            == 0
-        {
-            report
-                .warnings
-                .push(format!("{id} is not an open question, so it was not ruled out."));
-        } else {
-            remaining.retain(|access| access.person_id.as_ref().unwrap_or(&access.name) != id);
+        let answered = open_questions.extract_if(.., |question| question.id == *id);
+        if answered.count() == 0 {
+            let warning = format!("{id} is not an open question, so it was not ruled out.");
+            report.warnings.push(warning);
+            continue;
         }
+        remaining.retain(|access| match &access.person_id {
+            Some(person_id) => person_id != id,
+            None => full_path(access.namespace.as_deref().unwrap_or_default(), &access.name) != *id,
+        });
     }
     if !open_questions.is_empty() {
         // A released client shows only this.

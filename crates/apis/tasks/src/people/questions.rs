@@ -3,7 +3,7 @@
 use super::{
     activity,
     certificates::full_path,
-    directory::{self, Account},
+    directory::{self, Account, FORMER_MARK},
     inquiry::{AuthMount, Inquiry},
     links::is_certificate,
     tokens::Holder,
@@ -18,7 +18,7 @@ use conclave_proto::{
     },
     views::GrantList,
 };
-use conclave_types::time::format_time_ms;
+use conclave_types::{shell::shell_word, time::format_time_ms};
 use conclave_vault_client::objects::Role;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -40,24 +40,16 @@ pub(super) async fn namesakes(
         return Ok(Vec::new());
     }
     let exact_names = Vec::from_iter(names.iter().cloned());
-    let starts = Vec::from_iter(
-        names
-            .iter()
-            .filter(|name| !name.contains('@'))
-            .map(|name| format!("{name}@")),
-    );
+    let local_names = names.iter().filter(|name| !name.contains('@'));
+    let mut starts = Vec::from_iter(local_names.map(|name| format!("{name}@")));
+    // An account that is deleted and created again has a new ID at its provider, and so a new entity.
+    starts.extend(names.iter().map(|name| format!("{name}{FORMER_MARK}")));
     let candidates = directory::with_names(inquiry, &api, &exact_names, &starts).await;
     let candidates = inquiry.tolerate(SUBJECT, candidates)?;
     let mut people = candidates.map(|candidates| candidates.people).unwrap_or_default();
     // Those with the same name come first.
     people.sort_by_cached_key(|person| !names.iter().any(|name| person.matches(name, true)));
     let mut seen_ids = BTreeSet::from_iter(account.entity_ids.iter().chain([&account.person.id]).cloned());
-    people.retain(|person| {
-        !person
-            .logins
-            .iter()
-            .any(|login| account.has_passed_name_to(login))
-    });
     people.retain(|person| !person.is_disabled && seen_ids.insert(person.id.clone()));
     Ok(people)
 }
@@ -84,15 +76,19 @@ pub(super) async fn granted_principals(inquiry: &Inquiry, account: &Account) -> 
     let list = inquiry.tolerate(SUBJECT, inquiry.api.native_get::<GrantList>("grants").await)?;
     let (mut list, names) = (list.unwrap_or_default(), account.similar_names());
     list.grants.retain(|principal, rules| {
-        let lowercase = principal.to_lowercase();
-        let (kind, name) = lowercase.split_once(':').unwrap_or_default();
-        // A URI usually ends in its holder's name.
-        let parts = [Some(name), name.rsplit('/').next(), name.split('@').next()];
-        let is_similar = directory::PERSONAL_KINDS.contains(&kind)
-            && parts.into_iter().flatten().any(|part| names.contains(part));
-        !rules.is_empty() && (is_similar || account.person.certificate_principals.contains(principal))
+        !rules.is_empty()
+            && (is_similar(principal, &names) || account.person.certificate_principals.contains(principal))
     });
     Ok(list)
+}
+
+fn is_similar(principal: &str, names: &BTreeSet<String>) -> bool {
+    let lowercase = principal.to_lowercase();
+    let (kind, name) = lowercase.split_once(':').unwrap_or_default();
+    // A URI usually ends in its holder's name.
+    let parts = [Some(name), name.rsplit('/').next(), name.split('@').next()];
+    let has_name = |name: &String| parts.contains(&Some(&name.to_lowercase()));
+    directory::PERSONAL_KINDS.contains(&kind) && names.iter().any(has_name)
 }
 
 /// The certificates with a similar name that are in the audit log. Their grants may have been removed since.
@@ -116,6 +112,7 @@ pub(super) async fn audited_principals(
         .map(|name| format!("email:{name}"));
     let mut candidates = Vec::from_iter(addresses.chain(names.iter().map(|name| format!("cn:{name}"))));
     candidates.retain(|principal| is_certificate(principal) && inquiry.can_audit(SUBJECT));
+    candidates.sort_by_cached_key(|principal| is_similar(principal, &account.earlier_names));
     if candidates.len() > CERTIFICATE_NAMES_MAX {
         inquiry.note(
             SUBJECT,
@@ -134,7 +131,7 @@ pub(super) async fn audited_principals(
     Ok(principals)
 }
 
-/// One question for each of these principals that is not known to be linked to anyone.
+/// One question for each of these principals that is not known to be linked to anyone, or that has a former name of theirs.
 pub(super) async fn about_principals(
     inquiry: &Inquiry,
     account: &Account,
@@ -143,26 +140,30 @@ pub(super) async fn about_principals(
     let mut questions = Vec::new();
     for id in principals {
         let lookup = json!({ "certificate_principal": id });
-        if account.person.certificate_principals.contains(&id)
-            || matches!(directory::look_up(&inquiry.api, &lookup).await, Ok(Some(_)))
-        {
+        if account.person.certificate_principals.contains(&id) {
             continue;
         }
-        let (kind, description) = match is_certificate(&id) {
-            true => (
-                QuestionKind::Certificate,
-                "a client certificate with a similar name",
+        let is_linked = matches!(directory::look_up(&inquiry.api, &lookup).await, Ok(Some(_)));
+        // A principal can pass to a successor with their name.
+        if is_linked && !is_similar(&id, &account.earlier_names) {
+            continue;
+        }
+        let report = format!("`conclave report exposure {}`", shell_word(&id));
+        let description = match is_certificate(&id) {
+            true if is_linked => format!(
+                "it has their former name, but is someone else's now. If they had it too, revoke their certificate, rotate what {report} shows, and rule it out"
             ),
-            false => (
-                QuestionKind::Other,
-                "it has a similar name; `conclave report exposure` shows what it read",
-            ),
+            true => "a client certificate with a similar name".to_owned(),
+            false => format!("it has a similar name; {report} shows what it read"),
         };
         questions.push(Question {
+            kind: match is_certificate(&id) {
+                true => QuestionKind::Certificate,
+                false => QuestionKind::Other,
+            },
             id,
-            kind,
             namespace: String::new(),
-            description: description.to_owned(),
+            description,
         });
     }
     questions

@@ -68,7 +68,7 @@ pub(super) async fn find(
             let lookup = json!({ "certificate_principal": principal });
             let advice = match directory::look_up(&inquiry.api, &lookup).await {
                 Ok(Some(owner)) => format!(
-                    "It is linked to {}, who would lose it too. Act only if this person also has such a certificate. {advice}",
+                    "It is linked to {}, so keep its grants while they need them. If the person who leaves has such a certificate too, revoke that one with `conclave tls revoke`.",
                     directory::describe(&owner.person)
                 ),
                 _ => advice.clone(),

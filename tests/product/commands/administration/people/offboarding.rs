@@ -222,6 +222,41 @@ async fn secret_ids_are_revoked_in_a_moved_mount_whose_path_another_has_taken() 
 }
 
 #[tokio::test]
+async fn the_name_of_an_alias_before_its_renames_is_asked_about() {
+    let (cluster, root) = start().await;
+    add_user(&root, "ada", &[]).await;
+    let (_, id) = log_in(&root, "ada").await;
+    let entity = root.get(&format!("identity/entity/id/{id}")).await;
+    let entity = entity.expect(200).json();
+    let alias_id = text(&entity["data"]["aliases"][0]["id"]);
+    for name in ["lovelace", "king"] {
+        let path = format!("identity/entity-alias/id/{alias_id}");
+        let response = root.post(&path, json!({"name": name})).await;
+        assert!(response.status < 300, "{}", response.text());
+    }
+    let (entity_path, entity) = (format!("identity/entity/id/{id}"), json!({"name": "countess"}));
+    assert!(root.post(&entity_path, entity).await.status < 300);
+    root.post("sys/auth/other", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    for name in ["ada", "lovelace", "bo"] {
+        let user = json!({"password_hash": PASSWORD_HASH});
+        root.post(&format!("auth/other/users/{name}"), user)
+            .await
+            .expect(204);
+    }
+    let request = json!({"person": id, "dry_run": true});
+    let plan = task(&cluster, &root, "people/offboard", request).await;
+    let questions = plan.expect(200).json()["open_questions"].to_string();
+    let is_asked = |name: &str| questions.contains(&format!("{name} at auth/other/"));
+    assert_eq!(
+        ["ada", "lovelace", "bo"].map(is_asked),
+        [true, true, false],
+        "{questions}"
+    );
+}
+
+#[tokio::test]
 async fn a_name_that_has_passed_to_someone_else_is_still_asked_about() {
     let (cluster, root) = start().await;
     add_user(&root, "ada", &[]).await;
@@ -255,11 +290,19 @@ async fn a_name_that_has_passed_to_someone_else_is_still_asked_about() {
         questions.contains("email:ada@example.org") && questions.contains("ada at auth/other/"),
         "{questions}"
     );
-    assert!(!questions.contains(&successor_id), "{questions}");
+    // The provider may have created the same person's account again.
+    assert!(questions.contains(&successor_id), "{questions}");
+    let request = json!({"person": successor_id, "dry_run": true});
+    let successors_plan = task(&cluster, &root, "people/offboard", request).await;
+    let questions = successors_plan.expect(200).json()["open_questions"].to_string();
+    assert!(questions.contains(&id), "{questions}");
 
     let link = json!({"person": successor_id, "login": "email:ada@example.org"});
     task(&cluster, &root, "people/link", link).await.expect(200);
-    let remaining = plan().await["remaining"].to_string();
+    let plan = plan().await;
+    let questions = plan["open_questions"].to_string();
+    assert!(questions.contains("email:ada@example.org"), "{questions}");
+    let remaining = plan["remaining"].to_string();
     assert!(
         remaining.contains(&format!("It is linked to {successor_id}")),
         "{remaining}"
