@@ -41,7 +41,7 @@ async fn rows_per_scrape(cluster: &TestCluster) -> f64 {
 
 /// Asserts that a round of `task` after `request` comes to read hardly more rows with many mounts than with one.
 /// A visit takes several rows.
-async fn assert_flat_rounds(kind: &str, task: &str, request: impl AsyncFn(&Vault)) {
+async fn assert_flat_rounds(kind: &str, task: &str, round_count: u32, request: impl AsyncFn(&Vault)) {
     let (cluster, root) = start().await;
     let rows_of_round = async || {
         request(&root).await;
@@ -49,13 +49,21 @@ async fn assert_flat_rounds(kind: &str, task: &str, request: impl AsyncFn(&Vault
         let scrapes = wait_for_round(&cluster, task).await;
         rows_read(&cluster).await - before - (scrapes + 1.0) * scrape_rows
     };
+    let mean_rows = async || {
+        let mut rows = 0.0;
+        for _ in 0..round_count {
+            rows += rows_of_round().await;
+        }
+        rows / f64::from(round_count)
+    };
     add_mounts(&root, kind, 0..1).await;
     wait_for_round(&cluster, task).await;
-    let baseline = rows_of_round().await;
+    let baseline = mean_rows().await;
     add_mounts(&root, kind, 1..MOUNT_COUNT).await;
     wait_for_round(&cluster, task).await;
-    eventually("the job skips the idle mounts", TIMEOUT, async || {
-        let rows = rows_of_round().await;
+    // A minute after the mounts were created, maintenance writes a few entries, and the jobs recheck them.
+    eventually("the job skips the idle mounts", 3 * TIMEOUT, async || {
+        let rows = mean_rows().await;
         let is_flat = rows < baseline + 2.0 * MOUNT_COUNT as f64;
         is_flat
             .then_some(())
@@ -67,10 +75,11 @@ async fn assert_flat_rounds(kind: &str, task: &str, request: impl AsyncFn(&Vault
 #[tokio::test]
 async fn database_mounts_are_skipped_despite_audited_reads() {
     let read = async |root: &Vault| drop(root.get("sys/policies/acl/default").await.expect(200));
-    assert_flat_rounds("database", "database-rotation", read).await;
+    // Connections and mounts are checked less often than roles.
+    assert_flat_rounds("database", "database-rotation", 6, read).await;
 }
 
 #[tokio::test]
 async fn pki_mounts_are_skipped_in_an_idle_cluster() {
-    assert_flat_rounds("pki", "pki-crls", async |_: &Vault| {}).await;
+    assert_flat_rounds("pki", "pki-crls", 1, async |_: &Vault| {}).await;
 }
