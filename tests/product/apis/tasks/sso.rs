@@ -300,6 +300,53 @@ async fn setup_rejects_what_would_not_work_or_is_not_its_own() {
 }
 
 #[tokio::test]
+async fn an_offboarding_asks_about_every_earlier_address() {
+    let fixture = Fixture::start().await;
+    let (issuer, root) = (Issuer::set_up(&fixture).await, &fixture.root);
+    root.post("sys/auth/other", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    for name in ["ada", "byron", "countess", "bo"] {
+        let user = json!({"password": "correct horse battery"});
+        root.post(&format!("auth/other/users/{name}"), user)
+            .await
+            .expect(204);
+    }
+    let log_in = async |name: &str| {
+        let claims = json!({"sub": "1", "email": format!("{name}@example.org")});
+        issuer.log_in_with(&fixture, claims).await
+    };
+    let token = log_in("ada").await.get("auth/token/lookup-self").await;
+    let id = token.expect(200).json()["data"]["entity_id"].clone();
+    let path = format!("identity/entity/id/{}", id.as_str().expect("an ID"));
+    // With a name of its own, an entity is never shown by its address.
+    for name in ["countess", "employee-17"] {
+        assert!(root.post(&path, json!({"name": name})).await.status < 300);
+    }
+    log_in("byron").await;
+    log_in("king").await;
+    let request = json!({"person": id, "dry_run": true});
+    let plan = async || {
+        let response = fixture.task(root, "people/offboard", &request).await;
+        response.expect(200).json()
+    };
+    let first_plan = plan().await;
+    let questions = first_plan["open_questions"].to_string();
+    let is_asked = |name: &str| questions.contains(&format!("{name} at auth/other/"));
+    assert_eq!(
+        ["ada", "byron", "countess", "bo"].map(is_asked),
+        [true, true, true, false],
+        "{questions}"
+    );
+    assert!(!first_plan["unknown"].to_string().contains("earlier names"));
+
+    for number in 0..16 {
+        log_in(&format!("ada-{number}")).await;
+    }
+    assert_contains(&plan().await["unknown"].to_string(), "only the last 16");
+}
+
+#[tokio::test]
 async fn people_keep_their_groups_and_are_known_by_their_verified_address() {
     let fixture = Fixture::start().await;
     let (issuer, root) = (Issuer::set_up(&fixture).await, &fixture.root);

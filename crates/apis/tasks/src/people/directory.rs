@@ -45,11 +45,8 @@ pub(super) struct Account {
     pub person: Person,
     /// The entity's ID, then those of merged entities and `duplicates`. Empty if there is no entity.
     pub entity_ids: Vec<String>,
-    pub entity_name: String,
-    /// The other names that their aliases had. Only an offboarding looks them up.
-    pub earlier_names: BTreeSet<String>,
-    /// The mount's accessor and the name of each of their aliases in history.
-    pub earlier_logins: BTreeSet<(String, String)>,
+    /// By the accessor of each alias's mount. The entity's own are under the empty key.
+    pub earlier_names: BTreeMap<String, Vec<String>>,
     pub policies: Vec<String>,
     pub direct_group_ids: Vec<String>,
     pub inherited_group_ids: Vec<String>,
@@ -73,7 +70,16 @@ struct EntityExtras {
     certificate_principals: Vec<String>,
     stale_group_ids: Vec<String>,
     memberships: Vec<DatedMembership>,
-    aliases: Vec<Value>,
+    earlier_names: Vec<String>,
+    aliases: Vec<AliasExtras>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AliasExtras {
+    mount_accessor: String,
+    provider_id: Option<String>,
+    earlier_names: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -122,19 +128,20 @@ impl Account {
         }
         person.name = extras.verified_name.unwrap_or(person.name);
         person.certificate_principals = extras.certificate_principals;
-        let provider_id = |alias: &Value| {
-            Some(format!(
-                "{}/{}",
-                alias["mount_accessor"].as_str()?,
-                alias["provider_id"].as_str()?
-            ))
-        };
+        let mut earlier_names = BTreeMap::from([(String::new(), extras.earlier_names)]);
+        let mut provider_ids = Vec::new();
+        for alias in extras.aliases {
+            provider_ids.extend(
+                alias
+                    .provider_id
+                    .map(|id| format!("{}/{id}", alias.mount_accessor)),
+            );
+            earlier_names.insert(alias.mount_accessor, alias.earlier_names);
+        }
         Ok(Self {
             person,
             entity_ids: [entity.id].into_iter().chain(entity.merged_entity_ids).collect(),
-            entity_name: entity.name,
-            earlier_names: BTreeSet::new(),
-            earlier_logins: BTreeSet::new(),
+            earlier_names,
             policies: entity.policies,
             direct_group_ids: entity.direct_group_ids,
             inherited_group_ids: entity.inherited_group_ids,
@@ -143,7 +150,7 @@ impl Account {
             metadata: entity.metadata,
             aliases,
             duplicates: Vec::new(),
-            provider_ids: extras.aliases.iter().filter_map(provider_id).collect(),
+            provider_ids,
         })
     }
 
@@ -257,9 +264,12 @@ impl Account {
             .collect()
     }
 
+    /// The names that they had and no longer have.
     pub(super) fn former_names(&self) -> impl Iterator<Item = &str> {
-        let passed_names = self.aliases.values().filter_map(former_name);
-        passed_names.chain(self.earlier_names.iter().map(String::as_str))
+        let names = self.earlier_names.values().flatten().map(String::as_str);
+        let names = names.chain(self.aliases.values().filter_map(former_name));
+        let current_names = &self.person.names;
+        names.filter(|name| !current_names.iter().any(|own| own.eq_ignore_ascii_case(name)))
     }
 
     /// Their former name at an auth method, if its provider has given that to another account.

@@ -1,7 +1,7 @@
 //! LDAP and GitHub logins. They have no role: the method maps the names of users, groups and teams to policies.
 
 use super::{
-    directory::Account,
+    directory::{self, Account},
     holdings::Holdings,
     inquiry::{AuthMount, Inquiry, text},
     remaining::item,
@@ -106,28 +106,30 @@ pub(super) async fn remaining(
 ) -> Result<Vec<RemainingAccess>, TaskError> {
     let (api, logins) = (inquiry.api.in_namespace(&mount.namespace), &account.person.logins);
     let own_login = logins.iter().find(|login| login.accessor == mount.accessor);
+    let earlier_names = |key: &str| {
+        account
+            .earlier_names
+            .get(key)
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+    };
     let mut names: BTreeSet<&str> = match own_login {
-        Some(login) => BTreeSet::from([account.user_name(login)]),
+        // The name of their login at another method is then a colleague's.
+        Some(login) => earlier_names(&mount.accessor)
+            .chain([account.user_name(login)])
+            .collect(),
         None => {
             let names = account.person.names.iter().map(String::as_str);
-            names.filter(|name| !name.starts_with("entity_")).collect()
+            let names = names.filter(|name| !name.starts_with("entity_"));
+            names.chain(account.former_names()).collect()
         }
     };
-    // If they have a login here, a name from another method is a colleague's.
-    let was_theirs = |name: &&str| {
-        account
-            .earlier_logins
-            .contains(&(mount.accessor.clone(), (*name).to_owned()))
-    };
-    names.extend(
-        account
-            .former_names()
-            .filter(|name| own_login.is_none() || was_theirs(name)),
-    );
     names.extend(account.passed_name(&mount.accessor));
     let mut remaining = Vec::new();
     let (users_path, _) = mapping_paths(&mount.path, &mount.method);
-    for name in &names {
+    let doubtful_names = BTreeSet::from_iter(earlier_names("").filter(|name| !names.contains(name)));
+    for name in names.union(&doubtful_names) {
         let mapping = read(&api, &users_path, name).await;
         let mapping = inquiry.tolerate(&format!("The user mappings of {}", mount.path), mapping)?;
         if mapping.flatten().is_some() {
@@ -137,11 +139,14 @@ pub(super) async fn remaining(
                 shell_word(name),
                 namespace_option(&mount.namespace)
             );
-            remaining.push(item(
-                RemainingKind::Provider,
-                &format!("{users_path}{name}"),
-                &advice,
-            ));
+            let mut access = item(RemainingKind::Provider, &format!("{users_path}{name}"), &advice);
+            // Ruling out the person who logs in with that name here also settles their mapping.
+            if (own_login.is_none() || doubtful_names.contains(name))
+                && let Ok(Some(other)) = directory::entity_of_user(&api, mount, name).await
+            {
+                access.person_id = Some(other.person.id);
+            }
+            remaining.push(access);
         }
     }
     let advice = match (own_login, account.passed_name(&mount.accessor)) {

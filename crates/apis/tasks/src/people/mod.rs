@@ -15,7 +15,7 @@
 //! | `created`, `secret_ids`, `passwords` | the credentials that a person created for others |
 //! | `certificates` | the X.509 and SSH certificates that a person obtained |
 //! | `acme` | the ACME binding keys that a person created, and their accounts |
-//! | `links`, `questions`, `earlier_names` | links logins and certificates to a person; finds what may be theirs too |
+//! | `links`, `questions` | links logins and certificates to a person; finds what may be theirs too |
 //! | `remaining`, `issued` | the access that offboarding cannot remove |
 
 mod acme;
@@ -28,7 +28,6 @@ mod created;
 mod details;
 mod directory;
 mod dynamic_credentials;
-mod earlier_names;
 mod exposure;
 mod holdings;
 mod inquiry;

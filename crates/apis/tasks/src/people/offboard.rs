@@ -11,7 +11,7 @@ use super::{
     created::{self, CreatedCredential, Inventory},
     details::{audit_selection, audit_selections},
     directory::{self, Account},
-    earlier_names, exposure,
+    exposure,
     inquiry::Inquiry,
     issued, links, remaining, step,
     tokens::{self, Holder},
@@ -35,7 +35,6 @@ pub fn offboard(api: Api, request: OffboardRequest) -> Running<OffboardResult> {
         let inquiry = Inquiry::begin(api).await?;
         let mut account = directory::resolve_target(&inquiry, &request.person, request.dry_run).await?;
         account.include_duplicates(&inquiry).await?;
-        earlier_names::look_up(&inquiry, &mut account).boxed().await?;
         if account.is_caller(&inquiry) {
             return Err(TaskError::conflict(
                 "you cannot offboard yourself, because the task would lose its permissions halfway; ask another administrator",

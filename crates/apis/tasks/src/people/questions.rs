@@ -82,13 +82,13 @@ pub(super) async fn granted_principals(inquiry: &Inquiry, account: &Account) -> 
     Ok(list)
 }
 
-fn is_similar(principal: &str, names: &BTreeSet<String>) -> bool {
+fn is_similar(principal: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> bool {
     let lowercase = principal.to_lowercase();
     let (kind, name) = lowercase.split_once(':').unwrap_or_default();
     // A URI usually ends in its holder's name.
     let parts = [Some(name), name.rsplit('/').next(), name.split('@').next()];
-    let has_name = |name: &String| parts.contains(&Some(&name.to_lowercase()));
-    directory::PERSONAL_KINDS.contains(&kind) && names.iter().any(has_name)
+    let mut names = names.into_iter().map(|name| name.as_ref().to_lowercase());
+    directory::PERSONAL_KINDS.contains(&kind) && names.any(|name| parts.contains(&Some(&name)))
 }
 
 /// The certificates with a similar name that are in the audit log. Their grants may have been removed since.
@@ -112,7 +112,7 @@ pub(super) async fn audited_principals(
         .map(|name| format!("email:{name}"));
     let mut candidates = Vec::from_iter(addresses.chain(names.iter().map(|name| format!("cn:{name}"))));
     candidates.retain(|principal| is_certificate(principal) && inquiry.can_audit(SUBJECT));
-    candidates.sort_by_cached_key(|principal| is_similar(principal, &account.earlier_names));
+    candidates.sort_by_cached_key(|principal| is_similar(principal, account.former_names()));
     if candidates.len() > CERTIFICATE_NAMES_MAX {
         inquiry.note(
             SUBJECT,
@@ -145,7 +145,7 @@ pub(super) async fn about_principals(
         }
         let is_linked = matches!(directory::look_up(&inquiry.api, &lookup).await, Ok(Some(_)));
         // A principal can pass to a successor with their name.
-        if is_linked && !is_similar(&id, &account.earlier_names) {
+        if is_linked && !is_similar(&id, account.former_names()) {
             continue;
         }
         let report = format!("`conclave report exposure {}`", shell_word(&id));

@@ -9,7 +9,7 @@ use crate::{TaskError, api::strings};
 use conclave_proto::{
     kinds::AuthKind,
     reports::{ExposureKind, ExposureRow},
-    tasks::people::{Person, Question, RemainingAccess, RemainingKind},
+    tasks::people::{EARLIER_NAMES_MAX, Person, Question, RemainingAccess, RemainingKind},
 };
 use conclave_types::name::matches_glob;
 use futures::FutureExt;
@@ -31,6 +31,11 @@ pub(super) async fn find(
 ) -> Result<(Vec<RemainingAccess>, Vec<Question>), TaskError> {
     use AuthKind::{Approle, Aws, Cert, Github, Jwt, Kubernetes, Ldap, Oidc, Token, Userpass};
     let (mut remaining, mut open) = (Vec::new(), Vec::new());
+    let is_full = |names: &Vec<String>| names.len() >= EARLIER_NAMES_MAX;
+    if account.earlier_names.values().any(is_full) {
+        let reason = format!("only the last {EARLIER_NAMES_MAX} of each login are kept");
+        inquiry.note("Their earlier names", &reason);
+    }
     for namespace in inquiry
         .namespaces_from(&inquiry.api.facts().token_namespace)
         .await?

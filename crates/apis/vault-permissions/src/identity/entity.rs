@@ -5,6 +5,7 @@
 use super::{certificate_link, group_age::Confirmation};
 use conclave_api::AppState;
 use conclave_catalog::registry::{Draft, HistoryView, IndexedRecord, Page, Record, RecordLookup};
+use conclave_cluster::apply::CLUSTER_SETTINGS;
 use conclave_proto::{kinds::AuthKind, tasks::APP_KEY};
 use conclave_service::{
     mounts::Engine,
@@ -48,6 +49,9 @@ pub struct Entity {
     /// The person's client certificates, such as `cn:ada`. They get no access from the entity, but are denied while it is disabled.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub certificate_principals: BTreeSet<String>,
+    /// The names and addresses that it or a deleted alias had, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_names: Vec<String>,
     /// Unix time in milliseconds, by a node's clock, like all times in this module.
     pub made_ms: u64,
     pub changed_ms: u64,
@@ -63,9 +67,12 @@ pub struct Alias {
     /// The account's immutable ID, which takes precedence over the name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider_id: Option<String>,
-    /// The earlier names of a GitHub account, newest first.
+    /// The former names of a GitHub account that stay reserved for it, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former_names: Vec<String>,
+    /// The names and addresses that it had, whoever changed them, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_names: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verified_email: Option<String>,
     /// The metadata of the last login.
@@ -420,8 +427,40 @@ pub fn find_in_draft(
     }
 }
 
-/// Creates, replaces or deletes an entity together with its index records.
+/// Creates, replaces or deletes an entity together with its index records, and records the names that it loses.
 pub fn replace(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    before: Option<&Entity>,
+    after: Option<&Entity>,
+) -> Result<(), OperationError> {
+    let mut after = after.cloned();
+    if let Some(after) = &mut after {
+        if draft.state_machine_version() < CLUSTER_SETTINGS {
+            after.clear_earlier_names();
+        } else if let Some(before) = before {
+            after.record_renames(before);
+        }
+    }
+    store(draft, home, before, after.as_ref())
+}
+
+/// Removes an alias that moves to another entity. Its names go with it, because it may never have been this person's.
+pub fn detach_alias(
+    draft: &mut Draft<'_>,
+    home: &NamespacePath,
+    owner: &Entity,
+    alias: &mut Alias,
+    now_ms: u64,
+) -> Result<(), OperationError> {
+    alias.record_move(owner);
+    let mut entity = owner.clone();
+    entity.aliases.retain(|other_alias| other_alias.id != alias.id);
+    entity.changed_ms = now_ms;
+    store(draft, home, Some(owner), Some(&entity))
+}
+
+fn store(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
     before: Option<&Entity>,

@@ -7,6 +7,7 @@
 //! | `login`, `provider_account` | find or create the entity for a login |
 //! | `offboarded` | recognizes a disabled entity's first login at an auth method that replaces theirs |
 //! | `verified_name` | the name by which a person is shown |
+//! | `earlier_names` | the names that a person no longer has |
 //! | `search_keys` | finds the candidates of a search by whole names |
 //! | `token_entity` | a token's entity, for authorization |
 //! | `certificate_link` | locks out the client certificates of a disabled entity |
@@ -16,6 +17,7 @@
 
 pub mod alias_cleanup;
 pub mod certificate_link;
+mod earlier_names;
 pub mod entity;
 pub mod group;
 pub mod group_age;

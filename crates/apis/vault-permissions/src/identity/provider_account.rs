@@ -42,6 +42,11 @@ impl Alias {
         (self.mount_accessor, self.name) = (mount_accessor.to_owned(), name.to_owned());
     }
 
+    /// What follows its name once that has passed to another account.
+    pub(super) fn former_suffix(&self) -> String {
+        format!(" (former {})", self.id)
+    }
+
     /// Follows a rename at the provider.
     pub(super) fn rename(&mut self, name: &str) {
         let former_name = std::mem::replace(&mut self.name, name.to_owned());
@@ -130,7 +135,7 @@ pub(super) fn claim_entity(
     }
     let mut updated_entity = Entity::clone(&namesake);
     if let Some(alias) = updated_entity.alias_mut(mount_accessor) {
-        alias.name = format!("{} (former {})", alias.name, alias.id);
+        alias.name = alias.name.clone() + &alias.former_suffix();
         // The other values repeat the name, and would fill policy templates with the new owner's paths.
         alias.metadata.retain(|key, _| key == GITHUB_USER_ID_KEY);
         alias.verified_email = None;

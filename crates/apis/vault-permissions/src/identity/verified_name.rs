@@ -44,7 +44,7 @@ impl Entity {
 }
 
 impl Alias {
-    fn kind(&self) -> Option<AuthKind> {
+    pub(super) fn kind(&self) -> Option<AuthKind> {
         AuthKind::parse(self.mount_accessor.split('_').nth(1)?)
     }
 

@@ -15,7 +15,7 @@ use super::{
         routes::{Field, Kind, RouteSpec, field},
     },
     common::{EntityScope, ListItem},
-    entity::{Alias, Entity, EntityKey, audit_absent, find_in_draft, replace},
+    entity::{Alias, Entity, EntityKey, audit_absent, detach_alias, find_in_draft, replace},
     validation,
     views::MountPaths,
 };
@@ -200,12 +200,7 @@ impl AliasRequest {
                 if let Some(owner) = owner {
                     // Remove the alias from the old entity first, or the new one would collide with its index
                     // records.
-                    let mut updated_entity = Entity::clone(&owner);
-                    updated_entity
-                        .aliases
-                        .retain(|other_alias| other_alias.id != alias.id);
-                    updated_entity.changed_ms = now_ms;
-                    replace(draft, call.namespace_path(), Some(&owner), Some(&updated_entity))?;
+                    detach_alias(draft, call.namespace_path(), &owner, &mut alias, now_ms)?;
                 }
                 before = Some(next.clone());
                 Entity::clone(&next)

@@ -83,7 +83,9 @@ async fn merge(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         merged_entity.changed_ms = expiry_clock_ms(&call.app);
         for id in &from {
             let source_entity = find(draft, id, "entity id to merge from is invalid")?;
+            let target_entity = merged_entity.clone();
             absorb(&mut merged_entity, &source_entity, &keep)?;
+            merged_entity.record_merge(&target_entity, &source_entity);
             replace(draft, call.namespace_path(), Some(&source_entity), None)?;
         }
         replace(draft, call.namespace_path(), Some(&before), Some(&merged_entity))?;

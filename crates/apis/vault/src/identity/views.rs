@@ -50,8 +50,11 @@ impl MountPaths {
             "last_update_time": times::format_time(alias.changed_ms),
             "local": false,
         });
-        let view = with_additions(view, [("provider_id", json!(alias.known_provider_id()))]);
-        self.add_mount_info(&alias.mount_accessor, view)
+        let additions = [
+            ("provider_id", json!(alias.known_provider_id())),
+            ("earlier_names", json!(alias.earlier_names)),
+        ];
+        self.add_mount_info(&alias.mount_accessor, with_additions(view, additions))
     }
 
     /// Renders the short form of an alias, for lists.
@@ -112,6 +115,7 @@ impl MountPaths {
         let additions = [
             ("verified_name", json!(verified_name)),
             ("verified_email", json!(entity.verified_email())),
+            ("earlier_names", json!(entity.earlier_names)),
             ("stale_group_ids", json!(ids(&memberships.stale))),
             ("memberships", json!(dated_memberships)),
         ];

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// The most credentials for others in an [`OffboardResult`]. Revoking them makes room for the next.
 pub const CREATED_MAX: usize = 1_000;
+/// How many earlier names an entity keeps, and each of its aliases.
+pub const EARLIER_NAMES_MAX: usize = 16;
 
 /// The form in which a search compares names. Lowercase is not enough: `Σ` becomes `ς` at the end of a word and `σ` elsewhere,
 /// so a part of a name would differ from the same letters in the whole name.

@@ -140,6 +140,11 @@ impl<'a> Draft<'a> {
         Ok(records)
     }
 
+    /// The version that decides which fields a record may have.
+    pub fn state_machine_version(&self) -> u32 {
+        self.registry.cluster.state_machine_version()
+    }
+
     /// Creates or replaces a record.
     pub fn put<R: Record>(
         &mut self,

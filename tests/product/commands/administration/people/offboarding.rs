@@ -257,6 +257,72 @@ async fn the_name_of_an_alias_before_its_renames_is_asked_about() {
 }
 
 #[tokio::test]
+async fn earlier_names_follow_an_alias_that_moves_and_outlive_its_deletion() {
+    let (_cluster, root) = start().await;
+    add_user(&root, "ada", &[]).await;
+    let (_, id) = log_in(&root, "ada").await;
+    let write = async |path: &str, fields: Value| {
+        let response = root.post(&format!("identity/{path}"), fields).await;
+        assert!(response.status < 300, "{}", response.text());
+    };
+    let read = async |path: &str| {
+        let response = root.get(&format!("identity/entity/{path}")).await;
+        response.expect(200).json()["data"].clone()
+    };
+    write(&format!("entity/id/{id}"), json!({"name": "countess"})).await;
+    write("entity", json!({"name": "stranger"})).await;
+    write("entity", json!({"name": "employee-17"})).await;
+    let (stranger, owner) = (read("name/stranger").await, read("name/employee-17").await);
+    let merge = json!({"to_entity_id": stranger["id"], "from_entity_ids": [id]});
+    write("entity/merge", merge).await;
+
+    let merged = read("name/stranger").await;
+    let alias_path = format!("entity-alias/id/{}", text(&merged["aliases"][0]["id"]));
+    write(&alias_path, json!({"name": "king", "canonical_id": owner["id"]})).await;
+    assert_eq!(read("name/stranger").await["earlier_names"], Value::Null);
+    root.delete(&format!("identity/{alias_path}")).await.expect(204);
+    assert_eq!(
+        read("name/employee-17").await["earlier_names"],
+        json!(["king", "ada", "countess"])
+    );
+}
+
+#[tokio::test]
+async fn ruling_out_a_colleague_settles_the_mapping_of_a_deleted_alias() {
+    let (cluster, root) = start().await;
+    root.post("sys/auth/github", json!({"type": "github"}))
+        .await
+        .expect(204);
+    let mount = root.get("sys/auth/github").await.expect(200).json();
+    root.post("auth/github/map/users/kim", json!({"value": "hr"}))
+        .await
+        .expect(204);
+    let add_alias = async |name: &str, entity_id: &Value| {
+        let alias =
+            json!({"name": name, "mount_accessor": mount["data"]["accessor"], "canonical_id": entity_id});
+        root.post("identity/entity-alias", alias).await.expect(200).json()["data"].clone()
+    };
+    let mistake = add_alias("kim", &Value::Null).await;
+    let path = format!("identity/entity-alias/id/{}", text(&mistake["id"]));
+    root.delete(&path).await.expect(204);
+    let (id, colleague) = (&mistake["canonical_id"], add_alias("kim", &Value::Null).await);
+    let lists_mapping = async |rule_out: &[&Value]| {
+        let request = json!({"person": id, "dry_run": true, "rule_out": rule_out});
+        let plan = task(&cluster, &root, "people/offboard", request).await;
+        plan.expect(200).json()["remaining"]
+            .to_string()
+            .contains("map/users/kim")
+    };
+    for has_login in [false, true] {
+        if has_login {
+            add_alias("klee", id).await;
+        }
+        assert!(lists_mapping(&[]).await, "{has_login}");
+        assert!(!lists_mapping(&[&colleague["canonical_id"]]).await, "{has_login}");
+    }
+}
+
+#[tokio::test]
 async fn a_name_that_has_passed_to_someone_else_is_still_asked_about() {
     let (cluster, root) = start().await;
     add_user(&root, "ada", &[]).await;
