@@ -11,12 +11,14 @@ program=$(realpath "${1:-${CARGO_TARGET_DIR:-target}/debug/conclave}")
 # This release's chart uses the RollingUpdate strategy.
 released=96c3294
 folder=$(mktemp -d)
-patience_s=90
+# Without a kubelet, an evicted pod is replaced at once. If the disruption controller misses that, it counts the new pod as
+# disrupted for two minutes.
+patience_s=180
 source tests/support/steps.sh
 command -v kube-apiserver >/dev/null || PATH="$(scripts/install-kubernetes-deps):$PATH"
 export KUBECONFIG=$folder/kubeconfig
 processes=()
-trap 'kill -9 "${processes[@]}" 2>/dev/null; rm -rf "$folder"' EXIT
+trap '[ $? -eq 0 ] || print_state; kill -9 "${processes[@]}" 2>/dev/null; rm -rf "$folder"' EXIT
 
 main() {
   start_control_plane
@@ -49,6 +51,11 @@ main() {
   for pod in 0 2 1; do replaced $pod; done
   eventually is_rolled_out
   step passed
+}
+
+print_state() {
+  tail -n 20 "$folder/rollout.log" "$folder/controllers.log" || true
+  kubectl get pods,poddisruptionbudgets --request-timeout 5s --output yaml || true
 }
 
 background() {
