@@ -6,6 +6,7 @@ mod batches;
 mod clients;
 mod command;
 mod default_mount;
+mod earlier_names;
 mod memberships;
 mod terraform_state;
 

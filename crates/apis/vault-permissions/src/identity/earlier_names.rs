@@ -6,23 +6,18 @@ use conclave_proto::{
     kinds::AuthKind,
     tasks::people::{EARLIER_NAMES_MAX, LoginMetadata, Person, PersonLogin},
 };
+use std::collections::BTreeMap;
 
 impl Alias {
-    /// The names by which the tasks know this login. An AppRole's role ID is not among them.
     fn names(&self) -> Vec<String> {
-        let login = PersonLogin {
-            method: self.kind().map(AuthKind::name).unwrap_or_default().to_owned(),
-            name: self.name.clone(),
-            ..PersonLogin::default()
-        };
+        let method = self.kind().map(AuthKind::name).unwrap_or_default();
         let (reported, custom) = (&self.metadata, &self.custom_metadata);
-        let mut person = Person::default();
-        person.add_login(login, LoginMetadata { reported, custom });
-        person.names.extend(self.verified_email.clone());
+        let mut names = PersonLogin::names(method, &self.name, LoginMetadata { reported, custom });
+        names.extend(self.verified_email.clone());
         // The name without this suffix was recorded when it passed to another account.
         let suffix = self.former_suffix();
-        person.names.retain(|name| !name.ends_with(&suffix));
-        person.names
+        names.retain(|name| !name.ends_with(&suffix));
+        names
     }
 
     fn all_names(&self) -> Vec<String> {
@@ -32,6 +27,11 @@ impl Alias {
     fn record_names(&mut self, old_names: Vec<String>) {
         let names = self.names();
         record(&mut self.earlier_names, old_names, &names);
+    }
+
+    /// Records the names of an alias of the same account, which it replaces.
+    pub fn record_replacement(&mut self, old_alias: &Self) {
+        self.record_names(old_alias.all_names());
     }
 
     /// Records the names that it takes from `owner` to another entity.
@@ -48,11 +48,8 @@ impl Alias {
 }
 
 impl Entity {
-    /// The name and address that an administrator gave it.
     fn own_names(&self) -> Vec<String> {
-        let mut names = Person::of_entity(&self.id, &self.name, &self.metadata, false).names;
-        names.retain(|name| !name.starts_with("entity_") || name.contains('@'));
-        names
+        Person::given_names(&self.name, &self.metadata)
     }
 
     fn all_own_names(&self) -> Vec<String> {
@@ -92,6 +89,15 @@ impl Entity {
         }
         if !has_moved_alias {
             self.record_names(source.all_own_names());
+        }
+    }
+
+    /// Records the names that an import gives for its ID and for those of its aliases.
+    pub fn record_import(&mut self, names_by_id: &BTreeMap<String, Vec<String>>) {
+        let names = |id: &str| names_by_id.get(id).cloned().unwrap_or_default();
+        self.record_names(names(&self.id));
+        for alias in &mut self.aliases {
+            alias.record_names(names(&alias.id));
         }
     }
 

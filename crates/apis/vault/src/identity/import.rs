@@ -21,6 +21,7 @@ use crate::{
 use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::{apply::CLUSTER_SETTINGS, model::Action};
+use conclave_proto::tasks::people::EARLIER_NAMES_MAX;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use serde::Deserialize;
@@ -47,13 +48,19 @@ const TAKE_OVER: Field = field(
     Kind::Flag,
     "Whether another entity or group that has the name or an alias loses it. Otherwise the write is rejected.",
 );
-const ENTITY_FIELDS: [Field; 2] = [
+const EARLIER_NAMES: Field = field(
+    "earlier_names",
+    Kind::Any,
+    "Names and addresses to add to the earlier ones, as lists by the ID of the entity or of an alias, newest first.",
+);
+const ENTITY_FIELDS: [Field; 3] = [
     field(
         "entity",
         Kind::Any,
         "An object with `id`, `name`, `disabled`, `policies`, `metadata`, `certificate_principals` and `aliases`.",
     ),
     TAKE_OVER,
+    EARLIER_NAMES,
 ];
 const GROUP_FIELDS: [Field; 2] = [
     field(
@@ -68,6 +75,7 @@ const ALIASES_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 64 * 1024;
 
 type Pairs = BTreeMap<String, String>;
+type NamesById = BTreeMap<String, Vec<String>>;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -129,8 +137,13 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
         .iter()
         .map(|alias| &alias.mount_accessor)
         .collect();
-    if mounts.len() < imported_entity.aliases.len() || mounts.len() > ALIASES_MAX {
-        return Err(invalid("it may have one alias per mount, and 64 in total"));
+    if mounts.len() < imported_entity.aliases.len() {
+        return Err(invalid(
+            "it has several aliases at one auth mount; delete all but one at the source",
+        ));
+    }
+    if mounts.len() > ALIASES_MAX {
+        return Err(invalid("it has more than 64 aliases"));
     }
     for alias in &imported_entity.aliases {
         alias.check().map_err(invalid)?;
@@ -140,7 +153,14 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
     principals
         .map_or(Ok(()), validation::check_certificate_principals)
         .map_err(invalid)?;
+    let earlier_names =
+        fields.deserialized::<NamesById>(EARLIER_NAMES.name, "an object with lists of names")?;
+    let earlier_names = earlier_names.unwrap_or_default();
+    imported_entity
+        .check_earlier_names(&earlier_names)
+        .map_err(|reason| VaultError::field(EARLIER_NAMES.name, reason))?;
     if principals.is_some()
+        || !earlier_names.is_empty()
         || imported_entity
             .aliases
             .iter()
@@ -153,12 +173,13 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
     let (home, now_ms) = (call.namespace_path(), expiry_clock_ms(&call.app));
     let is_dated = call.app.cluster.state_machine_version() >= CLUSTER_SETTINGS;
     let change = |draft: &mut Draft<'_>| {
+        let replaced_aliases = imported_entity.aliases_with_same_names(draft, home)?;
         if takes_over {
             imported_entity.take_name_and_aliases(draft, home, now_ms)?;
         }
         let before = find_in_draft(draft, home, EntityKey::Id(&imported_entity.id))?;
         let existing_entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
-        let entity = Entity {
+        let mut entity = Entity {
             id: imported_entity.id.clone(),
             name: imported_entity.name.clone(),
             metadata: imported_entity.metadata.clone(),
@@ -175,6 +196,12 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
             changed_ms: now_ms,
             ..existing_entity
         };
+        for (alias, old_alias) in entity.aliases.iter_mut().zip(&replaced_aliases) {
+            if let Some(old_alias) = old_alias {
+                alias.record_replacement(old_alias);
+            }
+        }
+        entity.record_import(&earlier_names);
         validation::check_new_certificates(&call, before.as_deref(), &entity)?;
         entity::replace(draft, home, before.as_deref(), Some(&entity))
     };
@@ -187,6 +214,33 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
 }
 
 impl ImportedEntity {
+    fn check_earlier_names(&self, names_by_id: &NamesById) -> Result<(), &'static str> {
+        for (id, names) in names_by_id {
+            if *id != self.id && self.aliases.iter().all(|alias| alias.id != *id) {
+                return Err("a key is not the ID of the entity or of one of its aliases");
+            }
+            if names.len() > EARLIER_NAMES_MAX || !names.iter().all(|name| is_valid_name(name)) {
+                return Err("a list may have 16 names, each of 1 to 1024 bytes without control characters");
+            }
+        }
+        Ok(())
+    }
+
+    /// For each of its aliases, the stored one that has the same mount and name, but another ID.
+    fn aliases_with_same_names(
+        &self,
+        draft: &mut Draft<'_>,
+        home: &NamespacePath,
+    ) -> Result<Vec<Option<Alias>>, OperationError> {
+        let find = |new_alias: &ImportedAlias| {
+            let (mount_accessor, name) = (&*new_alias.mount_accessor, &*new_alias.name);
+            let owner = find_in_draft(draft, home, EntityKey::Alias { mount_accessor, name })?;
+            let alias = owner.as_ref().and_then(|owner| owner.alias(mount_accessor));
+            Ok(alias.filter(|alias| alias.id != new_alias.id).cloned())
+        };
+        self.aliases.iter().map(find).collect()
+    }
+
     /// Takes them from the entities that have them. Those keep their IDs and policies, so their tokens stay valid.
     fn take_name_and_aliases(
         &self,

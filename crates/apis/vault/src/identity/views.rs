@@ -52,6 +52,7 @@ impl MountPaths {
         });
         let additions = [
             ("provider_id", json!(alias.known_provider_id())),
+            ("verified_email", json!(alias.verified_email)),
             ("earlier_names", json!(alias.earlier_names)),
         ];
         self.add_mount_info(&alias.mount_accessor, with_additions(view, additions))

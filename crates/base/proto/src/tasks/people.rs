@@ -94,6 +94,13 @@ impl Person {
         person
     }
 
+    /// The name and address that an administrator gave an entity.
+    pub fn given_names(name: &str, metadata: &BTreeMap<String, String>) -> Vec<String> {
+        let mut names = Self::of_entity("", name, metadata, false).names;
+        names.retain(|name| !name.starts_with("entity_") || name.contains('@'));
+        names
+    }
+
     /// A userpass user who has no entity.
     pub fn of_user(mount: &str, accessor: &str, name: &str) -> Self {
         Self {
@@ -188,6 +195,18 @@ impl Person {
 }
 
 impl PersonLogin {
+    /// The names by which the tasks know a login. An AppRole's role ID is not among them.
+    pub fn names(method: &str, name: &str, metadata: LoginMetadata<'_>) -> Vec<String> {
+        let login = Self {
+            method: method.to_owned(),
+            name: name.to_owned(),
+            ..Self::default()
+        };
+        let mut person = Person::default();
+        person.add_login(login, metadata);
+        person.names
+    }
+
     /// People and applications both use JWTs and certificates, so there the name decides.
     fn looks_like_application(&self) -> bool {
         match AuthKind::parse(&self.method) {

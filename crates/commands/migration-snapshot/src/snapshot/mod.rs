@@ -4,12 +4,15 @@
 //! Paths have no leading or trailing slash. Entity, alias and group IDs are the same on both servers after an import.
 //! Mount accessors are not, so mounts are paired by path.
 
+pub mod claims;
+mod earlier_names;
 mod entity_lookup;
 pub mod normalize;
 mod object;
 pub mod oidc;
 mod read;
 
+pub use earlier_names::{NamesByEntity, NamesById, missing_names};
 pub use object::{MOUNT_FLAGS, Object, to_fields};
 pub use read::{mapping_policies, read_namespace, role_policies};
 
@@ -101,6 +104,11 @@ pub struct Entity {
     pub aliases: Vec<Alias>,
     /// Only Conclave has these.
     pub certificate_principals: BTreeSet<String>,
+    /// Only Conclave has these. Newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_names: Vec<String>,
+    #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
+    pub merged_entity_ids: Vec<String>,
 }
 
 /// An entity's or an external group's name at one auth mount.
@@ -119,6 +127,12 @@ pub struct Alias {
     /// The immutable ID that a login in Conclave reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider_id: Option<String>,
+    /// The address that a login in Conclave reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified_email: Option<String>,
+    /// Only Conclave has these. Newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier_names: Vec<String>,
 }
 
 /// An identity group.

@@ -28,6 +28,8 @@ const READ_ONLY_FIELDS: [&str; 13] = [
     "secret_key_set",
     "token_reviewer_jwt_set",
 ];
+/// An entity's read has these, but a request adds to them in a field beside the entity. Older nodes ignore it.
+pub(super) const EARLIER_NAMES: &str = "earlier_names";
 /// It can be set only when an AppRole role is created, and has no effect without replication.
 const LOCAL_SECRET_IDS: &str = "local_secret_ids";
 /// Settings that Conclave rejects. They are listed so that a dry run reports them too.
@@ -187,6 +189,13 @@ fn mount_request(object: &Object, mut settings: Fields, is_new: bool) -> (String
 fn without_read_only(object: &Object, fields: &Fields) -> Fields {
     let mut fields = fields.clone();
     fields.retain(|name, _| !READ_ONLY_FIELDS.contains(&name.as_str()));
+    if let Object::Entity(_) = object {
+        fields.retain(|name, _| name != EARLIER_NAMES && name != "merged_entity_ids");
+        let aliases = fields.get_mut("aliases").and_then(Value::as_array_mut);
+        for alias in aliases.into_iter().flatten().filter_map(Value::as_object_mut) {
+            alias.retain(|name, _| name != EARLIER_NAMES && name != "verified_email");
+        }
+    }
     if let Object::Group(_) = object {
         // Logins determine the members of an external group, and its alias has no metadata.
         if fields.get("type").is_some_and(|kind| kind == "external") {

@@ -4,6 +4,7 @@
 
 use super::{
     change::{Change, Decision},
+    fields::EARLIER_NAMES,
     namespace::NamespaceCopy,
 };
 use crate::{
@@ -28,9 +29,11 @@ const UPDATES_REFERENCES: &str = "updates references to it; change literal copie
 const CREATES_TOKEN: &str =
     "creates its vault_token or vault_approle_auth_backend_login again, with a new value";
 
-/// Removes the identifiers from a request that was rejected, and returns whether it had any. The object then still moves.
+/// Removes the identifiers or earlier names from a rejected request, and returns whether it had any. The object then still
+/// moves while a cluster is being upgraded.
 pub(super) fn retries_without<T>(response: &Result<T, ClientError>, fields: &mut Fields) -> bool {
-    matches!(response, Err(ClientError::Invalid(_))) && fields.remove(IMPORTED).is_some()
+    matches!(response, Err(ClientError::Invalid(_)))
+        && fields.remove(IMPORTED).or(fields.remove(EARLIER_NAMES)).is_some()
 }
 
 impl<'a> NamespaceCopy<'a> {

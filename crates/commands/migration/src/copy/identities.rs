@@ -4,18 +4,26 @@
 
 use super::{
     change::{BATCH_OBJECTS, Change, Decision},
-    fields::{differences, digest, digest_of},
+    fields::{EARLIER_NAMES, differences, digest, digest_of},
+    ledger::Record,
     login_blocks::{mount_of, with_member_groups},
     namespace::NamespaceCopy,
     options::Choice,
 };
 use crate::{
     report::Status,
-    snapshot::{Alias, Entity, Gap, Group, Namespace, Object, normalize::GROUP_MAX_AGE, to_fields},
+    server::full_path,
+    snapshot::{
+        Alias, Entity, Gap, Group, NamesByEntity, Namespace, Object,
+        claims::{Claim, claims, without_claims},
+        missing_names,
+        normalize::GROUP_MAX_AGE,
+        to_fields,
+    },
 };
 use conclave_client::ClientError;
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Why objects are not written, by ID.
 type Obstacles = HashMap<String, (Status, String)>;
@@ -28,14 +36,8 @@ struct Holders {
     by_claim: HashMap<Claim, Object>,
     /// The holders that lose a name or alias in this run, and whether each was as an import left it.
     previous_holders: BTreeMap<Object, bool>,
-}
-
-/// Something that only one entity or group can have. Names are in lower case.
-#[derive(PartialEq, Eq, Hash)]
-enum Claim {
-    Name(String),
-    Alias { mount_accessor: String, name: String },
-    AliasId(String),
+    /// Everything that the objects which take from them have.
+    taken_claims: HashSet<Claim>,
 }
 
 impl<'a> NamespaceCopy<'a> {
@@ -160,6 +162,7 @@ impl<'a> NamespaceCopy<'a> {
             )
         }));
         let group_reports = [&ReportedGroups::new(&self.source), destination_reports];
+        let missing_names = self.record_missing_names();
         let ids: Vec<String> = self.source.entities.keys().cloned().collect();
         self.start_step("copying", "identity/entity", ids.len());
         let mut has_written = false;
@@ -168,6 +171,7 @@ impl<'a> NamespaceCopy<'a> {
                 self.plan_entity(
                     &self.source.entities[id],
                     obstacles.remove(id),
+                    &missing_names,
                     group_reports,
                     &mut holders,
                 )
@@ -190,14 +194,35 @@ impl<'a> NamespaceCopy<'a> {
                 self.finish(outcome);
             }
         }
+        self.record_missing_names();
         self.refresh_robbed(holders).await?;
         Ok(has_written)
+    }
+
+    /// The earlier names that Conclave lacks. The ledger keeps them, because their entity may not be written in this run.
+    fn record_missing_names(&mut self) -> NamesByEntity {
+        let prefix = format!("#{}/", full_path(&self.source.path, "identity/earlier-names"));
+        let records = self.ledger.below(&prefix);
+        let pending_names: NamesByEntity = records
+            .map(|(id, record)| (id.to_owned(), record.pending_names.clone()))
+            .collect();
+        let missing_names = missing_names(&self.source, &self.destination, &pending_names);
+        for id in pending_names.keys().chain(missing_names.keys()) {
+            let record = missing_names.get(id).map(|names| Record {
+                namespace: self.source.path.clone(),
+                pending_names: names.clone(),
+                ..Record::default()
+            });
+            self.ledger.set(format!("{prefix}{id}"), record);
+        }
+        missing_names
     }
 
     fn plan_entity(
         &self,
         source: &Entity,
         obstacle: Option<(Status, String)>,
+        missing_names: &NamesByEntity,
         [reported_at_source, destination_reports]: [&ReportedGroups; 2],
         holders: &mut Holders,
     ) -> Change<'a> {
@@ -262,10 +287,19 @@ impl<'a> NamespaceCopy<'a> {
             }
         }
         let mut change = self.plan(object, fields, false);
-        if takes_logins
-            && change.decision == Decision::Unchanged
-            && present_logins.as_ref() != Some(&source_logins)
-        {
+        let mut needs_write = takes_logins && present_logins.as_ref() != Some(&source_logins);
+        let names = new_entity.names_to_add(destination_entity, missing_names);
+        if !names.is_empty() {
+            needs_write = true;
+            change.extra.insert(EARLIER_NAMES.to_owned(), json!(names));
+            if change.decision == Decision::Kept {
+                let names = Vec::from_iter(names.into_values().flatten()).join(", ");
+                notes.push(format!(
+                    "an offboarding will not ask about its names at the source: {names}"
+                ));
+            }
+        }
+        if needs_write && change.decision == Decision::Unchanged {
             change.decision = Decision::Update;
         }
         (change.notes, change.logins_digest) = (notes, takes_logins.then_some(source_logins));
@@ -351,6 +385,7 @@ impl<'a> NamespaceCopy<'a> {
             return;
         }
         change.extra.insert("take_over".to_owned(), true.into());
+        holders.taken_claims.extend(claims);
         for holder in others {
             let is_as_imported = self.is_as_imported(&holder);
             if !is_as_imported {
@@ -418,9 +453,8 @@ impl<'a> NamespaceCopy<'a> {
     async fn refresh_robbed(&mut self, holders: Holders) -> Result<(), ClientError> {
         for (object, was_as_imported) in holders.previous_holders {
             let fields = match self.run.options.is_dry_run {
-                true => object
-                    .get(&self.destination)
-                    .filter(|_| object.get(&self.source).is_some()),
+                true if object.get(&self.source).is_some() => object.get(&self.destination),
+                true => without_claims(&self.destination, &object, &holders.taken_claims),
                 false => object.read(&self.destination_server, &self.destination).await?,
             };
             if was_as_imported && let Some(fields) = &fields {
@@ -487,20 +521,9 @@ impl Holders {
         Self {
             by_claim: pairs.collect(),
             previous_holders: BTreeMap::new(),
+            taken_claims: HashSet::new(),
         }
     }
-}
-
-fn claims<'n>(name: &str, aliases: impl IntoIterator<Item = &'n Alias>) -> Vec<Claim> {
-    let mut claims = vec![Claim::Name(name.to_lowercase())];
-    for alias in aliases {
-        claims.push(Claim::AliasId(alias.id.clone()));
-        claims.push(Claim::Alias {
-            mount_accessor: alias.mount_accessor.clone(),
-            name: alias.name.to_lowercase(),
-        });
-    }
-    claims
 }
 
 /// The digest of the metadata and groups that logins reported for these aliases.

@@ -3,7 +3,10 @@
 //! Invariant: an object's record is stored before the object is created. After a crash, the record therefore still says
 //! that an import created it.
 
-use crate::{server::Server, snapshot::Object};
+use crate::{
+    server::Server,
+    snapshot::{NamesById, Object},
+};
 use conclave_client::ClientError;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -17,7 +20,7 @@ pub(super) struct Ledger {
     /// The cluster's limit for a secret's value, which it reports with the records.
     pub(super) value_bytes_max: usize,
     is_dry_run: bool,
-    /// By the object's API path from the root namespace. Keys for secrets and credentials start with `#`.
+    /// By the object's API path from the root namespace. Keys for secrets, credentials and names start with `#`.
     records: BTreeMap<String, Record>,
     dirty_keys: BTreeSet<String>,
 }
@@ -51,6 +54,9 @@ pub(super) struct Record {
     pub(super) local_accessor: Option<String>,
     /// For an object that was pruned: the body of the request that restores it.
     pub(super) pruned: Option<Value>,
+    /// The earlier names that are still to be added to an entity and its aliases.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) pending_names: NamesById,
 }
 
 /// Assumed for a cluster that does not report its limit.

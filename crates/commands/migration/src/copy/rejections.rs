@@ -1,8 +1,9 @@
-//! Predicts, for a dry run, that Conclave rejects a login setting or a redirect URI that Vault stores.
+//! Predicts, for a dry run, that Conclave rejects a login setting, an entity or a redirect URI that Vault stores.
 //!
 //! The nodes decide in a real run. This knows only the values that work in Vault, and names none that Conclave accepts.
 
 use crate::snapshot::{Fields, Namespace, Object, oidc};
+use std::collections::BTreeSet;
 
 /// Why Conclave would reject an object of `source` with these fields.
 pub(super) fn predict(source: &Namespace, object: &Object, fields: &Fields) -> Option<String> {
@@ -16,6 +17,14 @@ pub(super) fn predict(source: &Namespace, object: &Object, fields: &Fields) -> O
             oidc::names(fields, "bound_iam_principal_arn")
                 .any(|arn| !arn.starts_with("arn:"))
                 .then(|| "bound_iam_principal_arn: each must begin with arn:".to_owned())
+        }
+        Object::Entity(_) => {
+            let (aliases, mut mounts) = (fields.get("aliases")?.as_array()?, BTreeSet::new());
+            let reason = "it has several aliases at one auth mount; delete all but one at the source";
+            let is_unique = aliases
+                .iter()
+                .all(|alias| mounts.insert(alias["mount_accessor"].as_str()));
+            (!is_unique).then(|| reason.to_owned())
         }
         Object::Oidc(_) => oidc::names(fields, "redirect_uris").find_map(redirect_uri),
         _ => None,

@@ -1,0 +1,116 @@
+//! An import gives each entity the names that an offboarding must ask about.
+
+use super::command::Import;
+use conclave_testkit::{TestCluster, vault::Vault};
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn earlier_names_follow_merges_and_moved_aliases() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let read = async |vault: &Vault, path: &str| vault.get(path).await.expect(200).json()["data"].clone();
+    let write = async |vault: &Vault, body: Value| vault.post("sys/import/entity", body).await;
+    source
+        .post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let accessor = read(&source, "sys/auth/userpass").await["accessor"].clone();
+    let entity = |id: &str, name: &str, login: Option<&str>| {
+        let alias = login.map(|name| json!({"id": "login", "mount_accessor": accessor, "name": name}));
+        json!({"entity": {"id": id, "name": name, "aliases": Vec::from_iter(alias)}})
+    };
+    for (id, name, login) in [
+        ("first", "ada", Some("byron")),
+        ("first", "ada", Some("king")),
+        ("merged", "grace", None),
+        ("second", "lovelace", None),
+        ("target", "hopper", None),
+    ] {
+        write(&source, entity(id, name, login)).await.expect(204);
+    }
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    import.report(&[], 0).await;
+    let alias_names =
+        async || read(&destination, "identity/entity-alias/id/login").await["earlier_names"].clone();
+    assert_eq!(alias_names().await, json!(["byron"]));
+
+    // The source moves the alias without its earlier names, as Vault does.
+    write(&source, entity("first", "ada", None)).await.expect(204);
+    write(&source, entity("second", "lovelace", Some("countess")))
+        .await
+        .expect(204);
+    let merge = json!({"from_entity_ids": ["merged"], "to_entity_id": "target"});
+    source.post("identity/entity/merge", merge).await.expect(204);
+    // Conflicts keep both receivers from being written in the run that removes the names.
+    for path in ["identity/entity/id/second", "identity/entity/id/target"] {
+        let change = json!({"metadata": {"desk": "7"}});
+        destination.post(path, change).await.expect(204);
+    }
+    let report = import
+        .report(&["--prune", "--keep", "identity/entity/name/hopper"], 5)
+        .await;
+    let row = report.entry("objects", "identity/entity/name/hopper").to_string();
+    assert!(
+        row.contains("will not ask about its names at the source: grace"),
+        "{row}"
+    );
+    destination.get("identity/entity/id/merged").await.expect(404);
+    import
+        .report(
+            &[
+                "--overwrite",
+                "identity/entity/name/lovelace",
+                "--overwrite",
+                "identity/entity/name/hopper",
+            ],
+            0,
+        )
+        .await;
+    assert_eq!(alias_names().await, json!(["king", "byron"]));
+    let target = read(&destination, "identity/entity/id/target").await;
+    assert_eq!(target["earlier_names"], json!(["grace"]));
+    import.report(&[], 0).await.assert_nothing_copied();
+
+    let accessor = read(&destination, "sys/auth/userpass").await["accessor"].clone();
+    let alias = json!({"id": "replacement", "mount_accessor": accessor, "name": "countess"});
+    let body = json!({"entity": {"id": "third", "name": "third", "aliases": [alias]}, "take_over": true});
+    write(&destination, body).await.expect(204);
+    let alias = read(&destination, "identity/entity-alias/id/replacement").await;
+    assert_eq!(alias["earlier_names"], json!(["king", "byron"]));
+
+    for names in [
+        json!({"second": ["other"]}),
+        json!({"target": [""]}),
+        json!({"target": vec!["name"; 17]}),
+        json!(["name"]),
+    ] {
+        let mut body = entity("target", "hopper", None);
+        body["earlier_names"] = names;
+        write(&destination, body).await.expect(400);
+    }
+}
+
+#[tokio::test]
+async fn a_dry_run_announces_the_pruning_of_an_entity_that_loses_its_alias() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let source = Vault::root(&old);
+    let accessor = source.get("sys/auth").await.expect(200).json()["data"]["token/"]["accessor"].clone();
+    let alias = json!({"id": "login", "mount_accessor": accessor, "name": "grace"});
+    for entity in [
+        json!({"id": "merged", "name": "grace", "aliases": [alias]}),
+        json!({"id": "target", "name": "hopper"}),
+    ] {
+        let body = json!({"entity": entity});
+        source.post("sys/import/entity", body).await.expect(204);
+    }
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    import.report(&[], 0).await;
+    let merge = json!({"from_entity_ids": ["merged"], "to_entity_id": "target"});
+    source.post("identity/entity/merge", merge).await.expect(204);
+    for options in [&["--prune", "--dry-run"][..], &["--prune"]] {
+        let report = import.report(options, 0).await;
+        assert_eq!(report.status("identity/entity/name/grace"), "pruned");
+    }
+}
