@@ -4,12 +4,16 @@
 //! |---|---|
 //! | `server` | a Vault API client, used for the source and the destination |
 //! | `snapshot` | a namespace's mounts, roles, policies and identities |
+//! | `accessors` | rewrites mount accessors in policies |
+//! | `rejections` | predicts which of a snapshot's objects Conclave rejects |
 //! | `progress` | counts the work done |
 //!
 //! May depend on `conclave-client`, `conclave-vault-policy` and the crates below them.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+pub mod accessors;
 pub mod progress;
+pub mod rejections;
 pub mod server;
 pub mod snapshot;

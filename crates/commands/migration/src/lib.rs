@@ -2,7 +2,6 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `accessors` | rewrites mount accessors in policies |
 //! | `secrets` | lists and copies secrets |
 //! | `copy` | moves a whole Vault, or one of its mounts |
 //! | `compare` | compares the values and permissions of both servers. It alone decides whether a role grants more |
@@ -12,10 +11,9 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
-pub mod accessors;
 pub mod compare;
 pub mod copy;
 pub mod report;
 pub mod secrets;
 
-pub use conclave_migration_snapshot::{progress, server, snapshot};
+pub use conclave_migration_snapshot::{accessors, progress, server, snapshot};

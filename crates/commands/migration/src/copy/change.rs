@@ -8,7 +8,6 @@ use super::{
     ledger::Record,
     namespace::NamespaceCopy,
     options::Choice,
-    rejections,
 };
 use crate::{
     report::Status,
@@ -16,6 +15,7 @@ use crate::{
     snapshot::{Fields, Mount, Object},
 };
 use conclave_client::ClientError;
+use conclave_migration_snapshot::rejections;
 use conclave_vault_client::Phrase;
 use futures::{StreamExt, stream};
 use serde::Serialize;

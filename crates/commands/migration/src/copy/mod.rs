@@ -13,7 +13,6 @@
 //! | `aws_logins` | the configuration of AWS auth mounts, and what is special about their roles |
 //! | `service_account` | the account with which an auth mount logs in to its directory or to AWS |
 //! | `oidc` | identity tokens and the OIDC provider |
-//! | `rejections` | the values that a dry run reports as rejected |
 //! | `login_blocks` | the roles that must wait for an entity or a group |
 //! | `blocks`, `blocked_logins` | the import blocks that Conclave enforces, and which logins get one |
 //! | `login_differences` | why a login can differ although its policies are equal |
@@ -66,7 +65,6 @@ mod pki;
 mod policies;
 mod prune;
 mod quotas;
-mod rejections;
 mod reservations;
 mod revoked_credentials;
 mod roles;

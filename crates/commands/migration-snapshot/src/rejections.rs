@@ -6,7 +6,7 @@ use crate::snapshot::{Fields, Namespace, Object, oidc};
 use std::collections::BTreeSet;
 
 /// Why Conclave would reject an object of `source` with these fields.
-pub(super) fn predict(source: &Namespace, object: &Object, fields: &Fields) -> Option<String> {
+pub fn predict(source: &Namespace, object: &Object, fields: &Fields) -> Option<String> {
     let has_type = |path: &str, engine: &str| {
         let mount = source.auth_mounts.get(path);
         mount.is_some_and(|mount| mount.engine == engine)
