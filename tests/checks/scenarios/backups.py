@@ -25,8 +25,13 @@ def wait_for_backup(cluster: Cluster) -> None:
     wait_for_metric(cluster, "conclave_backup_last_success_timestamp_seconds", lambda taken: taken > now)
 
 
+def sorted_backups(directory: Path) -> list[Path]:
+    """Oldest first. A name has the second and then the log index, which is not padded."""
+    return sorted(directory.glob("*/*.backup"), key=lambda path: (path.name.split("-")[0], int(path.name.split("-")[1])))
+
+
 def newest_backup(directory: Path) -> Path:
-    return max(directory.glob("*/*.backup"))
+    return sorted_backups(directory)[-1]
 
 
 def breaks_the_directory(lab: Lab) -> None:
@@ -42,7 +47,7 @@ def breaks_the_directory(lab: Lab) -> None:
         node.stop()
         shutil.copytree(node.data, lab.directory / "snapshot")
         # A copy also disowns the newest backup that it knows.
-        earlier = set(sorted(directory.glob("*/*.backup"))[:-2])
+        earlier = set(sorted_backups(directory)[:-2])
         node.restart()
         wait_for_backup(cluster)
         node.stop()
