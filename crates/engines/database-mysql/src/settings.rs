@@ -290,12 +290,15 @@ mod fuzz {
             ["{{username}}:{{password}}@tcp(a.example,[::1]:3307)/d?tls=true&timeout=1m5s"],
             |input: &[u8]| {
                 let url = String::from_utf8_lossy(input);
-                let details = serde_json::json!({"connection_url": url, "username": "admin", "password": "stored-secret"});
-                let text = match Settings::of(&serde_json::from_value(details).unwrap()) {
-                    Ok(settings) => format!("{:?} {}", settings.summary, settings.login_name),
-                    Err(error) => error.0,
+                let output = |password: &str| {
+                    let details =
+                        serde_json::json!({"connection_url": url, "username": "admin", "password": password});
+                    Settings::of(&serde_json::from_value(details).unwrap())
+                        .map(|settings| (settings.summary, settings.login_name))
+                        .map_err(|error| error.0)
                 };
-                assert!(!text.contains("stored-secret") || url.contains("stored-secret"));
+                // A search for the password would also find a URL that spells it in another case or encoding.
+                assert_eq!(output("stored-secret"), output("another password"));
             }
         );
     }
