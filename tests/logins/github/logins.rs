@@ -1,8 +1,12 @@
 //! Who can log in, with which policies, and what a renewal checks again.
 
 use super::{ACME, Fixture, TOKEN, assert_error, mock::User, octocat, renew};
-use conclave_testkit::{disk_search::MarkerSearch, setec::send};
-use serde_json::json;
+use conclave_testkit::{
+    disk_search::MarkerSearch,
+    setec::{Setec, send},
+};
+use reqwest::Method;
+use serde_json::{Value, json};
 
 #[tokio::test]
 async fn members_get_the_policies_of_their_teams() {
@@ -228,6 +232,49 @@ async fn an_offboarded_account_stays_out_of_a_new_method_under_any_name() {
         .github
         .set_user("member", User::new(2, "hubot", ACME, &[]));
     fixture.session("member").await;
+}
+
+#[tokio::test]
+async fn a_renamed_account_is_found_at_a_second_method() {
+    let fixture = Fixture::start(1).await;
+    let (auth, _) = fixture.session(TOKEN).await;
+    let id = auth["entity_id"].as_str().unwrap();
+    fixture.cluster.succeed(&["user", "offboard", id, "--yes"]);
+    fixture.enable("second").await;
+    let mut entity_ids = Vec::new();
+    for (account_id, name) in [(1, "renamed"), (11, "colleague")] {
+        let user = User::new(account_id, name, ACME, &[]);
+        fixture.github.set_user(name, user);
+        let login = fixture.log_in_at("auth/second", name).await.expect(200).json();
+        entity_ids.push(login["auth"]["entity_id"].as_str().unwrap().to_owned());
+    }
+    let colleague = format!("identity/entity/id/{}", entity_ids[1]);
+    fixture.write(&colleague, json!({"name": "auth_github/1"})).await;
+    let client = Setec::new(&fixture.cluster, None);
+    let assert_names = async |route: &str, body: Value, is_named: bool| {
+        let request = client
+            .bare_request(Method::POST, &format!("/conclave/v1/tasks/{route}"))
+            .header("x-vault-token", fixture.root.token())
+            .header("content-type", "application/json")
+            .body(body.to_string());
+        let report = send(request).await.expect(200).text();
+        let mentions = Vec::from_iter(entity_ids.iter().map(|id| report.contains(id)));
+        assert_eq!(mentions, [is_named, false], "{route}: {report}");
+    };
+    let offboarding = json!({"person": id, "dry_run": true});
+    assert_names("people/offboard", offboarding.clone(), true).await;
+    assert_names("sso/offboarded-namesakes", json!({"auth_path": "github"}), true).await;
+    let second = json!({"auth_path": "second"});
+    assert_names("sso/block-offboarded", second.clone(), true).await;
+    fixture.root.delete("sys/auth/github").await.expect(204);
+    assert_names("sso/block-offboarded", second, true).await;
+    // What they read at a deleted method must still be rotated.
+    fixture.root.delete("sys/auth/second").await.expect(204);
+    assert_names("people/offboard", offboarding.clone(), true).await;
+    fixture
+        .cluster
+        .succeed(&["user", "offboard", &entity_ids[0], "--yes"]);
+    assert_names("people/offboard", offboarding, false).await;
 }
 
 #[tokio::test]

@@ -270,6 +270,11 @@ impl AuthKind {
         Self::of_accessor(accessor)?.account_provider()
     }
 
+    /// The search term that finds an account's ID at every auth method with this one's kind of provider, also at deleted ones.
+    pub fn account_search_term(accessor: &str, provider_id: &str) -> Option<String> {
+        Self::provider_of_accessor(accessor).map(|provider| format!("auth_{}/{provider_id}", provider.name()))
+    }
+
     /// The directory of its roles or users. `None` if it has mappings instead.
     pub const fn role_directory(self) -> Option<&'static str> {
         match self.traits().grants {

@@ -114,13 +114,13 @@ async fn suggested_links(inquiry: &Inquiry, account: &Account) -> Result<Vec<Que
         .collect();
     principals.retain(|principal| links::is_certificate(principal));
     let mut suggestions = questions::about_principals(inquiry, account, principals).await;
-    for person in questions::namesakes(inquiry, account, namespace).await? {
+    for (person, question) in questions::namesakes(inquiry, account, namespace).await? {
         if !person
             .logins
             .iter()
             .any(|login| account.has_login_at(&login.accessor))
         {
-            suggestions.push(questions::about_person(&person, namespace));
+            suggestions.push(question);
         }
     }
     Ok(suggestions)

@@ -41,7 +41,7 @@ pub(super) const PERSONAL_KINDS: [&str; 6] = ["cn", "email", "dns", "uri", "tail
 
 /// A person with the parts of their entity that a list lacks.
 #[derive(Default)]
-pub(super) struct Account {
+pub(crate) struct Account {
     pub person: Person,
     /// The entity's ID, then those of merged entities and `duplicates`. Empty if there is no entity.
     pub entity_ids: Vec<String>,
@@ -219,6 +219,31 @@ impl Account {
             }
         }
         Ok(())
+    }
+
+    /// The other enabled people who have one of their accounts' IDs at an auth method of the same type. That may have another
+    /// server, at which the ID is a stranger's.
+    pub(crate) async fn with_same_id(&self, api: &Api) -> Result<Vec<Person>, TaskError> {
+        let mut people = Vec::new();
+        for term in self.search_terms() {
+            let filter = [("exact", "true"), ("search", term.as_str())];
+            let page = found_page(api, "identity/entity/id", &filter, "", PAGE_SIZE_MAX).await?;
+            for person in page.key_info.into_values() {
+                if !person.is_disabled
+                    && !self.entity_ids.contains(&person.id)
+                    && let Some(other) = load_entity(api, &person.id).await?
+                    && other.search_terms().contains(&term)
+                {
+                    people.push(person);
+                }
+            }
+        }
+        Ok(people)
+    }
+
+    fn search_terms(&self) -> BTreeSet<String> {
+        let accounts = self.provider_ids.iter().filter_map(|id| id.split_once('/'));
+        BTreeSet::from_iter(accounts.filter_map(|(accessor, id)| AuthKind::account_search_term(accessor, id)))
     }
 
     pub(super) fn is_caller(&self, inquiry: &Inquiry) -> bool {
@@ -522,8 +547,7 @@ pub(super) async fn load(inquiry: &Inquiry, id: &str) -> Result<Option<Account>,
         if !is_record_name(id) {
             return Ok(None);
         }
-        let entity = api.read(&format!("identity/entity/id/{id}")).await?;
-        return entity.map(Account::of_entity).transpose();
+        return load_entity(api, id).await;
     };
     match inquiry.auth_mount_with(accessor).await? {
         Some(mount) if mount.method == USERPASS && is_record_name(name) => {
@@ -531,6 +555,11 @@ pub(super) async fn load(inquiry: &Inquiry, id: &str) -> Result<Option<Account>,
         }
         _ => Ok(None),
     }
+}
+
+pub(crate) async fn load_entity(api: &Api, id: &str) -> Result<Option<Account>, TaskError> {
+    let entity = api.read(&format!("identity/entity/id/{id}")).await?;
+    entity.map(Account::of_entity).transpose()
 }
 
 /// The entity that has a user's alias, or otherwise the user.

@@ -17,7 +17,7 @@ use serde_json::json;
 
 /// An item of an entity's `memberships`.
 #[derive(Deserialize)]
-pub(super) struct DatedMembership {
+pub(crate) struct DatedMembership {
     group_id: String,
     state: MembershipState,
     mount_path: Option<String>,

@@ -46,6 +46,7 @@ mod users;
 pub(crate) use app_tokens::{revoke_all_app_tokens, revoke_app_tokens};
 pub use applications::{list_applications, show_application};
 pub use details::show;
+pub(crate) use directory::load_entity;
 pub use directory::{find, list, list_disabled};
 pub use links::{link, unlink};
 pub use offboard::{enable, offboard};

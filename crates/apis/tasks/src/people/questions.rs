@@ -28,12 +28,13 @@ const ROLES_MAX: usize = 200;
 const CERTIFICATE_NAMES_MAX: usize = 20;
 const REDEMPTIONS_MAX: usize = 1_000;
 
-/// The other enabled people of a namespace who share a name or the local part of an address with them.
+/// The other enabled people of a namespace who share an account's ID, a name or the local part of an address with them, each
+/// with its question.
 pub(super) async fn namesakes(
     inquiry: &Inquiry,
     account: &Account,
     namespace: &str,
-) -> Result<Vec<Person>, TaskError> {
+) -> Result<Vec<(Person, Question)>, TaskError> {
     const SUBJECT: &str = "Their other logins";
     let (api, names) = (inquiry.api.in_namespace(namespace), account.similar_names());
     if names.is_empty() {
@@ -49,22 +50,23 @@ pub(super) async fn namesakes(
     let mut people = candidates.map(|candidates| candidates.people).unwrap_or_default();
     // Those with the same name come first.
     people.sort_by_cached_key(|person| !names.iter().any(|name| person.matches(name, true)));
+    let renamed = account.with_same_id(&api).await;
+    let renamed = inquiry.tolerate(SUBJECT, renamed)?.unwrap_or_default();
+    let renamed = renamed.into_iter().map(|person| (person, "their account's ID"));
     let mut seen_ids = BTreeSet::from_iter(account.entity_ids.iter().chain([&account.person.id]).cloned());
-    people.retain(|person| !person.is_disabled && seen_ids.insert(person.id.clone()));
-    Ok(people)
-}
-
-pub(super) fn about_person(person: &Person, namespace: &str) -> Question {
-    Question {
-        id: person.id.clone(),
-        kind: QuestionKind::Person,
-        namespace: namespace.to_owned(),
-        description: format!(
-            "{} ({}) has a similar name",
-            person.name,
-            directory::distinguish(person)
-        ),
-    }
+    let people = renamed.chain(people.into_iter().map(|person| (person, "a similar name")));
+    let people = people.filter(|(person, _)| !person.is_disabled && seen_ids.insert(person.id.clone()));
+    let with_question = |(person, evidence): (Person, &str)| {
+        let (name, logins) = (&person.name, directory::distinguish(&person));
+        let question = Question {
+            id: person.id.clone(),
+            kind: QuestionKind::Person,
+            namespace: namespace.to_owned(),
+            description: format!("{name} ({logins}) has {evidence}"),
+        };
+        (person, question)
+    };
+    Ok(people.map(with_question).collect())
 }
 
 /// The principals with grants on this node that are linked to them or have a similar name.

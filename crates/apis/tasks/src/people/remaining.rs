@@ -40,8 +40,8 @@ pub(super) async fn find(
         .namespaces_from(&inquiry.api.facts().token_namespace)
         .await?
     {
-        for person in questions::namesakes(inquiry, account, &namespace).await? {
-            open.push(questions::about_person(&person, &namespace));
+        for (person, question) in questions::namesakes(inquiry, account, &namespace).await? {
+            open.push(question);
             remaining.push(namesake(person, &namespace));
         }
         let api = inquiry.api.in_namespace(&namespace);

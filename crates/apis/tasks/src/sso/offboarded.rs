@@ -15,11 +15,13 @@ use conclave_proto::{
         sso::BlockOffboardedRequest,
     },
 };
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use serde_json::json;
+use std::collections::BTreeMap;
 
 /// The most lookups of login names for one report.
 const LOOKUPS_MAX: usize = 500;
+const CONCURRENT_CHECKS: usize = 8;
 
 /// Names the offboarded people who have a login at an auth method that is about to be deleted, and their enabled namesakes.
 pub(crate) fn deletion_warning<'a>(api: &'a Api, auth_path: &str) -> BoxFuture<'a, Option<String>> {
@@ -112,7 +114,7 @@ async fn describe_blocks(
     let Some(provider) = provider_of(mount) else {
         return Ok(());
     };
-    let own_mount = format!("auth/{}/", mount.path);
+    let (own_mount, mut unblocked_people) = (format!("auth/{}/", mount.path), Vec::new());
     let (mut blocked_people, mut unblocked_names, mut unknown_names) = (Vec::new(), Vec::new(), Vec::new());
     for mut person in disabled_people(api).await? {
         if person.logins.is_empty() {
@@ -134,6 +136,7 @@ async fn describe_blocks(
         };
         if let Some(login) = person.logins.iter().find(|login| !is_blocked(&login.name)) {
             unblocked_names.push(format!("{} ({})", person.name, login.mount));
+            unblocked_people.push(person);
         } else if person.logins.iter().any(|login| login.mount.is_empty()) {
             blocked_people.push(person);
         }
@@ -147,6 +150,7 @@ async fn describe_blocks(
     }
     // No one has logged in at a method that this task enabled.
     let new_path = (!mount.exists).then_some(mount.path.as_str());
+    check_namesakes(api, known_mounts, &unblocked_people, new_path, warnings).await;
     let blocked_names = check_namesakes(api, known_mounts, &blocked_people, new_path, warnings).await;
     if !blocked_names.is_empty() {
         warnings.push(format!(
@@ -164,8 +168,8 @@ async fn describe_blocks(
     Ok(())
 }
 
-/// Warns of each enabled entity that has one of these people's login names at an auth method with the same kind of provider,
-/// except at `skipped_path`. Returns the names of the people who are known to have no such namesake.
+/// Warns of each enabled entity that has one of these people's login names or account IDs at an auth method with the same kind of
+/// provider, except at `skipped_path`. Returns the names of the people who are known to have no such namesake.
 async fn check_namesakes(
     api: &Api,
     known_mounts: Option<&AuthMounts>,
@@ -184,26 +188,28 @@ async fn check_namesakes(
             None => read_mounts(api).await?.matching(has_provider),
         };
         mounts.retain(|mount| Some(mount.path.as_str()) != skipped_path);
-        let mut lookup_count = 0;
+        let (mut checks, mut lookup_count) = (Vec::new(), 0);
         for person in people {
-            let warning_count = warnings.len();
-            for mount in &mounts {
-                for login in &person.logins {
-                    let provider = AuthKind::provider_of_accessor(&login.accessor);
-                    if provider != provider_of(mount) || login.accessor == mount.accessor {
-                        continue;
-                    }
-                    lookup_count += 1;
-                    if lookup_count > LOOKUPS_MAX {
-                        return Err(TaskError::conflict("too many logins to look up"));
-                    }
-                    let warning = namesake_warning(api, person, login, mount).await?;
-                    warnings.extend(warning);
-                }
+            let mut pairs = Vec::new();
+            for login in &person.logins {
+                let provider = AuthKind::provider_of_accessor(&login.accessor);
+                let others = mounts
+                    .iter()
+                    .filter(|mount| provider == provider_of(mount) && login.accessor != mount.accessor);
+                pairs.extend(others.map(|mount| (login, mount)));
             }
-            if warnings.len() == warning_count {
-                cleared_names.push(person.name.clone());
+            lookup_count += pairs.len();
+            if lookup_count > LOOKUPS_MAX {
+                break;
             }
+            checks.push(namesake_warnings(api, person, pairs).boxed());
+        }
+        let mut results = stream::iter(checks).buffered(CONCURRENT_CHECKS);
+        for person in people {
+            let too_many = || Err(TaskError::conflict("too many logins to look up"));
+            let new_warnings = results.next().await.unwrap_or_else(too_many)?;
+            cleared_names.extend(new_warnings.is_empty().then(|| person.name.clone()));
+            warnings.extend(new_warnings);
             checked_count += 1;
         }
         Ok::<(), TaskError>(())
@@ -222,28 +228,45 @@ async fn check_namesakes(
             error.message
         ));
     }
-    // A person can have had one name at several methods.
-    warnings.dedup();
     cleared_names
 }
 
-async fn namesake_warning(
+/// `pairs` are the person's logins, each with another auth method at which to look for it.
+async fn namesake_warnings(
     api: &Api,
     person: &Person,
-    login: &PersonLogin,
-    mount: &AuthMount,
-) -> Result<Option<String>, TaskError> {
-    let alias = json!({ "alias_name": login.name, "alias_mount_accessor": mount.accessor });
-    let entity = api.write("identity/lookup/entity", &alias).await?.data()?;
-    let Some(entity) = entity.filter(|entity| entity["disabled"] != true) else {
-        return Ok(None);
+    pairs: Vec<(&PersonLogin, &AuthMount)>,
+) -> Result<Vec<String>, TaskError> {
+    let mut evidence_by_id = BTreeMap::new();
+    for (login, mount) in &pairs {
+        let alias = json!({ "alias_name": login.name, "alias_mount_accessor": mount.accessor });
+        let entity = api.write("identity/lookup/entity", &alias).await?.data()?;
+        if let Some(entity) = entity.filter(|entity| entity["disabled"] != true) {
+            let id = entity["id"].as_str().unwrap_or_default().to_owned();
+            evidence_by_id.insert(id, format!("login name at auth/{}/", mount.path));
+        }
+    }
+    let has_ids = pairs
+        .iter()
+        .any(|(_, mount)| provider_of(mount) != Some(AuthKind::Oidc));
+    if has_ids && let Some(account) = people::load_entity(api, &person.id).await? {
+        for other in account.with_same_id(api).await? {
+            let has_login =
+                |mount: &&AuthMount| other.logins.iter().any(|login| login.accessor == mount.accessor);
+            if let Some(mount) = pairs.iter().map(|(_, mount)| *mount).find(has_login) {
+                let evidence = format!("account's ID, and a login at auth/{}/", mount.path);
+                evidence_by_id.insert(other.id, evidence);
+            }
+        }
+    }
+    let (name, option) = (&person.name, api.namespace_option());
+    let warning = |(id, evidence): (String, String)| {
+        format!(
+            "{name} is offboarded, but an enabled person has their {evidence}. If that is the same person, run \
+             `conclave user offboard {id}{option}`"
+        )
     };
-    let (id, option) = (entity["id"].as_str().unwrap_or_default(), api.namespace_option());
-    Ok(Some(format!(
-        "{} is offboarded, but an enabled person has their login name at auth/{}/. If that is the same person, run \
-         `conclave user offboard {id}{option}`",
-        person.name, mount.path
-    )))
+    Ok(evidence_by_id.into_iter().map(warning).collect())
 }
 
 /// The disabled people with a login at this auth method, each with only that login.

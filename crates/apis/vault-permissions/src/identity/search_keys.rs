@@ -20,13 +20,16 @@ use tokio::time::Instant;
 const DISABLED_KEY: &str = "disabled";
 
 impl Entity {
-    /// Its merged IDs, certificates' principals and former names, and each account as `ACCESSOR/PROVIDER_ID`.
+    /// Its merged IDs, certificates' principals and former names, and each account as `ACCESSOR/PROVIDER_ID` and as its
+    /// [`AuthKind::account_search_term`].
     pub fn identifiers(&self) -> Vec<String> {
         let mut identifiers = Vec::from_iter(self.merged.iter().chain(&self.certificate_principals).cloned());
         for alias in &self.aliases {
             identifiers.extend_from_slice(&alias.former_names);
-            let provider_id = alias.known_provider_id();
-            identifiers.extend(provider_id.map(|id| format!("{}/{id}", alias.mount_accessor)));
+            if let Some(id) = alias.known_provider_id() {
+                identifiers.push(format!("{}/{id}", alias.mount_accessor));
+                identifiers.extend(AuthKind::account_search_term(&alias.mount_accessor, id));
+            }
         }
         identifiers
     }
