@@ -72,23 +72,19 @@ impl Entity {
         }
     }
 
-    /// Records the names that it has not taken over from `source` in a merge. They go to the aliases from there, so that
-    /// unlinking those takes them along.
+    /// Records the names that it has not taken over from `source` in a merge. The aliases from there get them too, because a
+    /// later unlink may undo a wrong merge, or only give a login to someone else.
     pub fn record_merge(&mut self, before: &Self, source: &Self) {
-        let mut has_moved_alias = false;
+        self.record_names(source.all_own_names());
         for alias in &mut self.aliases {
             if source.aliases.iter().any(|other| other.id == alias.id) {
                 alias.record_names(source.all_own_names());
-                has_moved_alias = true;
             }
             // Of two aliases at one mount, the merge keeps only one.
             let rivals = [before, source].map(|entity| entity.alias(&alias.mount_accessor));
             if let Some(dropped) = rivals.into_iter().flatten().find(|other| other.id != alias.id) {
                 alias.record_names(dropped.all_names());
             }
-        }
-        if !has_moved_alias {
-            self.record_names(source.all_own_names());
         }
     }
 
@@ -166,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_gives_the_names_that_it_drops_to_the_related_alias() {
+    fn a_merge_records_the_names_that_it_drops() {
         let (before, mut source) = (entity_with("auth_oidc_1", "1"), entity_with("auth_oidc_1", "2"));
         source.name = "lovelace".to_owned();
         source.aliases[0].verified_email = Some("ada@example.org".to_owned());
@@ -178,7 +174,7 @@ mod tests {
         let mut entity = before.clone();
         entity.aliases.push(source.aliases[1].clone());
         entity.record_merge(&before, &source);
-        assert!(entity.earlier_names.is_empty());
+        assert_eq!(entity.earlier_names, ["lovelace"]);
         assert_eq!(entity.aliases[0].earlier_names, ["2", "ada@example.org"]);
         assert_eq!(entity.aliases[1].earlier_names, ["lovelace"]);
     }

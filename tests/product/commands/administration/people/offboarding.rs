@@ -279,7 +279,8 @@ async fn earlier_names_follow_an_alias_that_moves_and_outlive_its_deletion() {
     let merged = read("name/stranger").await;
     let alias_path = format!("entity-alias/id/{}", text(&merged["aliases"][0]["id"]));
     write(&alias_path, json!({"name": "king", "canonical_id": owner["id"]})).await;
-    assert_eq!(read("name/stranger").await["earlier_names"], Value::Null);
+    // The merge may have been right, so the merged entity's name stays. Those of the login leave with it.
+    assert_eq!(read("name/stranger").await["earlier_names"], json!(["countess"]));
     root.delete(&format!("identity/{alias_path}")).await.expect(204);
     assert_eq!(
         read("name/employee-17").await["earlier_names"],
