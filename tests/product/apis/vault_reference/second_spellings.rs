@@ -48,7 +48,8 @@ const SPELLINGS: [(&str, &str, &str); 15] = [
 ];
 
 /// Routes that only a root token may use, whatever a policy allows.
-const ROOT_ONLY: [(&str, &str); 7] = [
+const ROOT_ONLY: [(&str, &str); 8] = [
+    ("POST", "sys/import/earlier-names"),
     ("POST", "sys/import/entity"),
     ("POST", "sys/import/group"),
     ("POST", "sys/import/oidc-client/source"),

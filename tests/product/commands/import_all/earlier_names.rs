@@ -51,10 +51,10 @@ async fn earlier_names_follow_merges_and_moved_aliases() {
         .report(&["--prune", "--keep", "identity/entity/name/hopper"], 5)
         .await;
     let row = report.entry("objects", "identity/entity/name/hopper").to_string();
-    assert!(
-        row.contains("will not ask about its names at the source: grace"),
-        "{row}"
-    );
+    assert!(row.contains("its names at the source: grace"), "{row}");
+    let target = read(&destination, "identity/entity/id/target").await;
+    assert_eq!(target["earlier_names"], json!(["grace"]));
+    assert_eq!(target["metadata"], json!({"desk": "7"}));
     destination.get("identity/entity/id/merged").await.expect(404);
     import
         .report(
@@ -89,6 +89,94 @@ async fn earlier_names_follow_merges_and_moved_aliases() {
         body["earlier_names"] = names;
         write(&destination, body).await.expect(400);
     }
+}
+
+#[tokio::test]
+async fn an_entity_that_is_kept_in_place_of_the_sources_gets_only_its_names() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let accessor = source.get("sys/auth").await.expect(200).json()["data"]["token/"]["accessor"].clone();
+    let alias = json!({"id": "login", "mount_accessor": accessor, "name": "king"});
+    for name in ["byron", "ada"] {
+        let body = json!({"entity": {"id": "theirs", "name": name, "aliases": [alias]}});
+        source.post("sys/import/entity", body).await.expect(204);
+    }
+    let body = json!({"entity": {"id": "ours", "name": "ada", "disabled": true}});
+    destination.post("sys/import/entity", body).await.expect(204);
+    let read = async || {
+        destination
+            .get("identity/entity/id/ours")
+            .await
+            .expect(200)
+            .json()["data"]
+            .clone()
+    };
+    let mut expected = read().await;
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    let path = "identity/entity/name/ada";
+    import.report(&[], 5).await;
+    let plan = import.report(&["--keep", path, "--dry-run"], 0).await;
+    assert_eq!(read().await, expected);
+    let report = import.report(&["--keep", path], 0).await;
+    assert_eq!(report.entry("objects", path), plan.entry("objects", path));
+    let entity = read().await;
+    expected["earlier_names"] = json!(["byron", "king"]);
+    expected["last_update_time"] = entity["last_update_time"].clone();
+    assert_eq!(entity, expected);
+    let report = import.report(&["--keep", path], 0).await;
+    let row = report.entry("objects", path).to_string();
+    assert!(!row.contains("offboarding"), "{row}");
+
+    for body in [
+        json!({"entity_id": "theirs", "names": ["other"]}),
+        json!({"entity_id": "name/ada", "names": ["other"]}),
+        json!({"entity_id": "ours"}),
+        json!({"entity_id": "ours", "names": [""]}),
+        json!({"entity_id": "ours", "names": vec!["name"; 17]}),
+    ] {
+        destination
+            .post("sys/import/earlier-names", body)
+            .await
+            .expect(400);
+    }
+    assert_eq!(read().await, expected);
+}
+
+#[tokio::test]
+async fn only_an_exact_path_overwrites_an_offboarding() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let write = async |vault: &Vault, id: &str, name: &str, is_disabled: bool| {
+        let body = json!({"entity": {"id": id, "name": name, "disabled": is_disabled}});
+        vault.post("sys/import/entity", body).await.expect(204);
+    };
+    let is_disabled = async |name: &str| {
+        let entity = destination.get(&format!("identity/entity/name/{name}")).await;
+        entity.expect(200).json()["data"]["disabled"] == true
+    };
+    write(&source, "ada", "ada", false).await;
+    write(&source, "returning", "kim", true).await;
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    import.report(&[], 0).await;
+    write(&source, "returning", "kim", false).await;
+    write(&source, "theirs", "grace", false).await;
+    write(&destination, "ada", "ada", true).await;
+    write(&destination, "ours", "grace", true).await;
+
+    let report = import.report(&["--overwrite", "*"], 5).await;
+    let paths = ["identity/entity/name/ada", "identity/entity/name/grace"];
+    assert_eq!(paths.map(|path| report.status(path)), ["conflict"; 2]);
+    assert!(is_disabled("ada").await && is_disabled("grace").await && !is_disabled("kim").await);
+    let options = ["--overwrite", paths[0], "--overwrite", paths[1]];
+    let row = import
+        .report(&options, 0)
+        .await
+        .entry("objects", paths[0])
+        .to_string();
+    assert!(row.contains("can log in again"), "{row}");
+    assert!(!is_disabled("ada").await && !is_disabled("grace").await);
 }
 
 #[tokio::test]

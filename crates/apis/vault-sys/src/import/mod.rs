@@ -30,6 +30,10 @@ use std::sync::Arc;
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let routes = [
         ("/sys/import/entity", identity::import::entity_route()),
+        (
+            "/sys/import/earlier-names",
+            identity::import::earlier_names_route(),
+        ),
         ("/sys/import/group", identity::import::group_route()),
         ("/sys/import/token", tokens::import::route()),
         ("/sys/import/records/{source}", records::route()),

@@ -1,5 +1,6 @@
 //! `sys/import/entity` and `sys/import/group`: write an entity or a group with the IDs that it has on another server.
 //! Policy templates put those IDs into the paths of secrets, so new ones would break the policies.
+//! `sys/import/earlier-names` adds to an entity that the import does not replace.
 
 use super::{
     entity::{self, Alias, Entity, EntityKey, find_in_draft},
@@ -34,6 +35,13 @@ pub fn entity_route() -> RouteSpec {
         .fields(&ENTITY_FIELDS)
 }
 
+/// The route that adds to an entity's earlier names.
+pub fn earlier_names_route() -> RouteSpec {
+    RouteSpec::new("Adds to an entity's earlier names, and changes nothing else.")
+        .write(Action::Put, write_earlier_names)
+        .fields(&NAMES_FIELDS)
+}
+
 /// The route that imports a group.
 pub fn group_route() -> RouteSpec {
     RouteSpec::new(
@@ -62,6 +70,13 @@ const ENTITY_FIELDS: [Field; 3] = [
     TAKE_OVER,
     EARLIER_NAMES,
 ];
+const ENTITY_ID: Field = field("entity_id", Kind::Text, "The ID of an existing entity.");
+const NAMES: Field = field(
+    "names",
+    Kind::Any,
+    "A list of up to 16 names and addresses, newest first.",
+);
+const NAMES_FIELDS: [Field; 2] = [ENTITY_ID, NAMES];
 const GROUP_FIELDS: [Field; 2] = [
     field(
         "group",
@@ -213,15 +228,41 @@ async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError>
     ))
 }
 
+async fn write_earlier_names(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let fields = Fields::read(&body)?;
+    let id = fields.string(ENTITY_ID.name)?.filter(|id| is_valid_id(id));
+    let id = id.ok_or_else(|| VaultError::field(ENTITY_ID.name, "give an entity's ID"))?;
+    let names = fields.deserialized::<Vec<String>>(NAMES.name, "a list of names")?;
+    let names = names.ok_or_else(|| VaultError::field(NAMES.name, "give a list of names"))?;
+    check_names(&names).map_err(|reason| VaultError::field(NAMES.name, reason))?;
+    call.require_version(CLUSTER_SETTINGS).await?;
+    let (id, home, now_ms) = (id.as_str(), call.namespace_path(), expiry_clock_ms(&call.app));
+    let names_by_id = NamesById::from([(id.to_owned(), names)]);
+    let change = |draft: &mut Draft<'_>| {
+        let before = find_in_draft(draft, home, EntityKey::Id(id))?;
+        let before = before.ok_or_else(|| OperationError::Invalid("no entity has this ID".to_owned()))?;
+        let mut entity = Entity::clone(&before);
+        entity.record_import(&names_by_id);
+        if entity.earlier_names == before.earlier_names {
+            return Ok(());
+        }
+        entity.changed_ms = now_ms;
+        entity::replace(draft, home, Some(&before), Some(&entity))
+    };
+    call.change(&format!("vault entity {id}"), change).await?;
+    Ok(envelope::no_content(
+        &call.caller,
+        &fields.warnings(&NAMES_FIELDS),
+    ))
+}
+
 impl ImportedEntity {
     fn check_earlier_names(&self, names_by_id: &NamesById) -> Result<(), &'static str> {
         for (id, names) in names_by_id {
             if *id != self.id && self.aliases.iter().all(|alias| alias.id != *id) {
                 return Err("a key is not the ID of the entity or of one of its aliases");
             }
-            if names.len() > EARLIER_NAMES_MAX || !names.iter().all(|name| is_valid_name(name)) {
-                return Err("a list may have 16 names, each of 1 to 1024 bytes without control characters");
-            }
+            check_names(names)?;
         }
         Ok(())
     }
@@ -458,6 +499,13 @@ fn check_common(id: &str, name: &str, metadata: &Pairs) -> Result<(), &'static s
         return Err("a name must be 1 to 1024 bytes, without control characters");
     }
     check_metadata(metadata)
+}
+
+fn check_names(names: &[String]) -> Result<(), &'static str> {
+    match names.len() <= EARLIER_NAMES_MAX && names.iter().all(|name| is_valid_name(name)) {
+        true => Ok(()),
+        false => Err("a list may have 16 names, each of 1 to 1024 bytes without control characters"),
+    }
 }
 
 fn check_metadata(metadata: &Pairs) -> Result<(), &'static str> {

@@ -7,6 +7,8 @@ use super::{Alias, Entity, Namespace};
 use conclave_proto::tasks::people::{EARLIER_NAMES_MAX, LoginMetadata, Person, PersonLogin};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+const NAME_BYTES_MAX: usize = 1_024;
+
 /// Names by the ID of an entity or alias, newest first.
 pub type NamesById = BTreeMap<String, Vec<String>>;
 /// The names for each entity and its aliases, by the entity's ID.
@@ -19,10 +21,8 @@ pub fn missing_names(
     destination: &Namespace,
     pending_names: &NamesByEntity,
 ) -> NamesByEntity {
-    let mounts = destination.auth_mounts.values();
-    let methods: HashMap<&str, &str> = mounts.map(|mount| (&*mount.accessor, &*mount.engine)).collect();
-    // Without its mount, the name could be an AppRole's role ID.
-    let names_of = |alias: &Alias| alias.names(methods.get(&*alias.mount_accessor).unwrap_or(&"approle"));
+    let methods = Methods::of(destination);
+    let names_of = |alias: &Alias| methods.alias_names(alias);
     let (source_aliases, old_aliases) = (aliases_by_id(source), aliases_by_id(destination));
     let pending_by_id: HashMap<&String, &Vec<String>> = pending_names.values().flatten().collect();
     let is_source_alias = |id: &str| source_aliases.contains_key(id);
@@ -61,18 +61,8 @@ pub fn missing_names(
             lists.push((&alias.id, names));
         }
         lists.retain(|(_, names)| !names.is_empty());
-        for (id, mut names) in lists {
-            let known_names = destination
-                .entities
-                .get(&entity.id)
-                .into_iter()
-                .flat_map(|entity| {
-                    let alias_names = entity.aliases.iter().flat_map(names_of);
-                    alias_names.chain(entity.own_names())
-                });
-            let mut known_names: HashSet<String> = known_names.map(|name| name.to_lowercase()).collect();
-            names.retain(|name| known_names.insert(name.to_lowercase()));
-            names.truncate(EARLIER_NAMES_MAX);
+        for (id, names) in lists {
+            let names = methods.new_names(destination.entities.get(&entity.id), names);
             if !names.is_empty() {
                 missing_names
                     .entry(entity.id.clone())
@@ -82,6 +72,55 @@ pub fn missing_names(
         }
     }
     missing_names
+}
+
+/// The names of the source's `entity` that `kept_entity` lacks, which stays in its place. That one may lack the aliases, so
+/// all are for its own list. They only fill that, and an offboarding reports a full one as incomplete.
+pub fn names_for_kept_entity(
+    (source, entity): (&Namespace, &Entity),
+    (destination, kept_entity): (&Namespace, &Entity),
+    missing_names: &NamesByEntity,
+) -> Vec<String> {
+    let mut names = Methods::of(source).entity_names(entity);
+    let lists = missing_names
+        .get(&entity.id)
+        .into_iter()
+        .flat_map(BTreeMap::values);
+    names.extend(lists.flatten().cloned());
+    let mut names = Methods::of(destination).new_names(Some(kept_entity), names);
+    names.truncate(EARLIER_NAMES_MAX.saturating_sub(kept_entity.earlier_names.len()));
+    names
+}
+
+/// The types of a namespace's auth methods, by accessor. An alias's names depend on its type.
+struct Methods<'a>(HashMap<&'a str, &'a str>);
+
+impl<'a> Methods<'a> {
+    fn of(namespace: &'a Namespace) -> Self {
+        let mounts = namespace.auth_mounts.values();
+        Self(mounts.map(|mount| (&*mount.accessor, &*mount.engine)).collect())
+    }
+
+    fn alias_names(&self, alias: &Alias) -> Vec<String> {
+        // Without its mount, the name could be an AppRole's role ID.
+        alias.names(self.0.get(&*alias.mount_accessor).unwrap_or(&"approle"))
+    }
+
+    fn entity_names(&self, entity: &Entity) -> Vec<String> {
+        let alias_names = entity.aliases.iter().flat_map(|alias| self.alias_names(alias));
+        entity.own_names().into_iter().chain(alias_names).collect()
+    }
+
+    /// As many of `names` as a list holds, without those that `entity` has or that Conclave would reject.
+    fn new_names(&self, entity: Option<&Entity>, names: Vec<String>) -> Vec<String> {
+        let known_names = entity.into_iter().flat_map(|entity| self.entity_names(entity));
+        let mut known_names: HashSet<String> = known_names.map(|name| name.trim().to_lowercase()).collect();
+        let is_valid =
+            |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
+        let names = names.iter().map(|name| name.trim()).filter(is_valid);
+        let names = names.filter(|name| known_names.insert(name.to_lowercase()));
+        names.take(EARLIER_NAMES_MAX).map(str::to_owned).collect()
+    }
 }
 
 /// Each alias with the ID of its entity.
@@ -179,6 +218,24 @@ mod tests {
             &pending_names,
         );
         assert_eq!(json!(names), json!({"new": {"new": ["ada"]}}));
+    }
+
+    #[test]
+    fn a_kept_entity_gets_the_valid_names_that_fit() {
+        let aliases = json!([
+            {"id": "a1", "mount_accessor": "approle", "name": "role-id"},
+            {"id": "a2", "mount_accessor": "userpass", "name": "tab\tbed", "earlier_names": ["king\n", "byron"]},
+        ]);
+        let source = namespace(json!([{"id": "e", "name": "Ada", "aliases": aliases}]));
+        for (count, expected) in [(0, &["king", "byron"][..]), (15, &["king"]), (16, &[])] {
+            let earlier_names = Vec::from_iter((0..count).map(|number: u8| number.to_string()));
+            let destination = namespace(json!([{"id": "e", "name": "ada", "earlier_names": earlier_names}]));
+            let [theirs, ours] = [&source, &destination].map(|side| (side, &side.entities["e"]));
+            assert_eq!(
+                names_for_kept_entity(theirs, ours, &NamesByEntity::new()),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -11,10 +11,12 @@ pub mod normalize;
 mod object;
 pub mod oidc;
 mod read;
+mod reported_groups;
 
-pub use earlier_names::{NamesByEntity, NamesById, missing_names};
+pub use earlier_names::{NamesByEntity, NamesById, missing_names, names_for_kept_entity};
 pub use object::{MOUNT_FLAGS, Object, to_fields};
 pub use read::{mapping_policies, read_namespace, role_policies};
+pub use reported_groups::ReportedGroups;
 
 pub use read::{ACL_POLICIES, Reader};
 

@@ -4,7 +4,7 @@
 //! Invariants: a login that an import has activated is not interrupted, and the run fails instead. A block is removed only by
 //! a run that has seen that its cause is gone.
 
-use super::{blocks::target, namespace::NamespaceCopy, unsupported::is_restriction};
+use super::{blocks::target, namespace::NamespaceCopy, options::Choice, unsupported::is_restriction};
 use crate::{
     compare::{Finding, PermissionComparison},
     report::Status,
@@ -172,7 +172,7 @@ impl NamespaceCopy<'_> {
         self.run
             .options
             .choices
-            .keeps_exactly(self.label(object).trim_end_matches('/'))
+            .is_exact(Choice::Keep, self.label(object).trim_end_matches('/'))
     }
 
     /// Reports that a block was missing although its cause existed.

@@ -74,6 +74,13 @@ const BATCH_WARNING: &str = "batch tokens are not supported: service tokens are 
 /// The ledger is saved before and after this many objects.
 pub(super) const BATCH_OBJECTS: usize = 200;
 
+impl Applied {
+    pub(super) fn has_failed(&self) -> bool {
+        use Status::{Blocked, Conflict, Differs, Rejected, Unreadable};
+        matches!(self.status, Conflict | Blocked | Rejected | Unreadable | Differs)
+    }
+}
+
 impl Decision {
     pub(super) fn writes(&self) -> bool {
         matches!(self, Self::Create | Self::Update | Self::Replace | Self::Adopt)

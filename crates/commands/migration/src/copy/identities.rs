@@ -14,9 +14,9 @@ use crate::{
     report::Status,
     server::full_path,
     snapshot::{
-        Alias, Entity, Gap, Group, NamesByEntity, Namespace, Object,
+        Alias, Entity, Gap, Group, NamesByEntity, Namespace, Object, ReportedGroups,
         claims::{Claim, claims, without_claims},
-        missing_names,
+        missing_names, names_for_kept_entity,
         normalize::GROUP_MAX_AGE,
         to_fields,
     },
@@ -27,9 +27,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Why objects are not written, by ID.
 type Obstacles = HashMap<String, (Status, String)>;
-
-/// For an entity's ID and a mount accessor, the names of the external groups that its last login there reported.
-struct ReportedGroups(HashMap<(String, String), BTreeSet<String>>);
 
 /// Which of Conclave's entities or groups has each name and alias.
 struct Holders {
@@ -179,6 +176,11 @@ impl<'a> NamespaceCopy<'a> {
             let changes: Vec<Change<'a>> = ids.iter().map(plan).collect();
             has_written |= changes.iter().any(|change| change.decision.writes());
             for (mut outcome, id) in self.apply(&changes).await?.into_iter().zip(ids) {
+                if self.is_kept(&outcome) {
+                    let notes = self.add_names_to_kept(id, &missing_names, &holders).await?;
+                    let detail = Some(outcome.detail).filter(|detail| !detail.is_empty());
+                    outcome.detail = Vec::from_iter(detail.into_iter().chain(notes)).join("; ");
+                }
                 let is_still_enabled = self
                     .destination
                     .entities
@@ -186,10 +188,11 @@ impl<'a> NamespaceCopy<'a> {
                     .is_some_and(|entity| !entity.disabled);
                 if self.source.entities[id].disabled && is_still_enabled {
                     outcome.status = Status::StillActive;
-                    outcome.detail = format!(
+                    let detail = format!(
                         "it is disabled at the source, but not in Conclave; {}",
                         outcome.detail
                     );
+                    detail.trim_end_matches("; ").clone_into(&mut outcome.detail);
                 }
                 self.finish(outcome);
             }
@@ -197,6 +200,51 @@ impl<'a> NamespaceCopy<'a> {
         self.record_missing_names();
         self.refresh_robbed(holders).await?;
         Ok(has_written)
+    }
+
+    /// Gives an entity's names to those that stay in its place, because an offboarding asks about them. Returns phrases for
+    /// the report.
+    async fn add_names_to_kept(
+        &self,
+        id: &str,
+        missing_names: &NamesByEntity,
+        holders: &Holders,
+    ) -> Result<Vec<String>, ClientError> {
+        let claims = self.claims_at_source(&Object::Entity(id.to_owned()));
+        let holder_ids = claims
+            .iter()
+            .filter_map(|claim| match holders.by_claim.get(claim)? {
+                // One that the source has too is known to be someone else.
+                Object::Entity(id) if !self.source.entities.contains_key(id) => Some(id.as_str()),
+                _ => None,
+            });
+        let kept_ids = BTreeSet::from_iter(holder_ids.chain([id]));
+        let (source, mut notes) = ((&self.source, &self.source.entities[id]), Vec::new());
+        for entity in kept_ids
+            .iter()
+            .filter_map(|id| self.destination.entities.get(*id))
+        {
+            let names = names_for_kept_entity(source, (&self.destination, entity), missing_names);
+            if names.is_empty() {
+                continue;
+            }
+            let subject = format!("its names at the source: {}", names.join(", "));
+            let (server, body) = (
+                &self.destination_server,
+                json!({"entity_id": entity.id, "names": names}),
+            );
+            let result = match self.run.options.is_dry_run {
+                true => Ok(()),
+                false => server.write("sys/import/earlier-names", &body).await.map(drop),
+            };
+            notes.push(match result {
+                Err(ClientError::Invalid(reason) | ClientError::NotFound(reason)) => {
+                    format!("an offboarding will not ask about {subject} (a node may be too old: {reason})")
+                }
+                result => result.map(|()| format!("an offboarding will ask about {subject}"))?,
+            });
+        }
+        Ok(notes)
     }
 
     /// The earlier names that Conclave lacks. The ledger keeps them, because their entity may not be written in this run.
@@ -292,12 +340,6 @@ impl<'a> NamespaceCopy<'a> {
         if !names.is_empty() {
             needs_write = true;
             change.extra.insert(EARLIER_NAMES.to_owned(), json!(names));
-            if change.decision == Decision::Kept {
-                let names = Vec::from_iter(names.into_values().flatten()).join(", ");
-                notes.push(format!(
-                    "an offboarding will not ask about its names at the source: {names}"
-                ));
-            }
         }
         if needs_write && change.decision == Decision::Unchanged {
             change.decision = Decision::Update;
@@ -361,6 +403,7 @@ impl<'a> NamespaceCopy<'a> {
             .filter(|holder| **holder != change.object)
             .cloned()
             .collect();
+        self.hold_if_enabling(change, &others);
         if others.is_empty() || !change.decision.writes() {
             return;
         }
@@ -395,6 +438,33 @@ impl<'a> NamespaceCopy<'a> {
                 ));
             }
             holders.previous_holders.entry(holder).or_insert(is_as_imported);
+        }
+    }
+
+    /// Keeps a pattern such as `--overwrite '*'` from undoing an offboarding in Conclave, by enabling the entity or by taking
+    /// the name or an alias of one of `holders`.
+    fn hold_if_enabling(&self, change: &mut Change<'a>, holders: &BTreeSet<Object>) {
+        let is_disabled = |object: &Object, namespace: &Namespace| matches!(object, Object::Entity(id) if namespace.entities.get(id).is_some_and(|entity| entity.disabled));
+        let is_offboarded =
+            |object: &Object| is_disabled(object, &self.destination) && !self.is_as_imported(object);
+        let mut objects = holders.iter().chain([&change.object]);
+        if !change.decision.writes()
+            || is_disabled(&change.object, &self.source)
+            || !objects.any(is_offboarded)
+        {
+            return;
+        }
+        if self
+            .run
+            .options
+            .choices
+            .is_exact(Choice::Overwrite, &self.label(&change.object))
+        {
+            let note = "someone who was disabled in Conclave can log in again";
+            change.notes.push(note.to_owned());
+        } else {
+            let reason = "someone who is disabled in Conclave could log in again; choose with --keep, or --overwrite with this exact path";
+            change.decision = Decision::Held(Status::Conflict, reason.to_owned());
         }
     }
 
@@ -490,27 +560,6 @@ impl<'a> NamespaceCopy<'a> {
             self.run.progress.tick();
         }
         Ok(())
-    }
-}
-
-impl ReportedGroups {
-    fn new(namespace: &Namespace) -> Self {
-        let mut group_names: HashMap<_, BTreeSet<String>> = HashMap::new();
-        for group in namespace.groups.values().filter(|group| group.is_external()) {
-            let Some(alias) = &group.alias else { continue };
-            for id in &group.member_entity_ids {
-                group_names
-                    .entry((id.clone(), alias.mount_accessor.clone()))
-                    .or_default()
-                    .insert(alias.name.clone());
-            }
-        }
-        Self(group_names)
-    }
-
-    fn of(&self, entity: &Entity, alias: &Alias) -> BTreeSet<String> {
-        let key = (entity.id.clone(), alias.mount_accessor.clone());
-        self.0.get(&key).cloned().unwrap_or_default()
     }
 }
 

@@ -9,6 +9,7 @@ use super::{
     fields::{differences, digest},
     mounts::is_set,
     namespace::NamespaceCopy,
+    options::Choice,
     roles::{staged_copy, staged_fields},
     service_account::remove_rotation,
 };
@@ -104,7 +105,7 @@ impl<'a> NamespaceCopy<'a> {
         let label = format!("{}/{BIND_PASSWORD}", self.label(&config.object));
         if self
             .blocks
-            .require(block, self.run.options.choices.keeps_exactly(&label))
+            .require(block, self.run.options.choices.is_exact(Choice::Keep, &label))
             && was_opened
         {
             self.note_earlier_logins(&config.object);

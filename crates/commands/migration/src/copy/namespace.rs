@@ -284,21 +284,24 @@ impl<'a> NamespaceCopy<'a> {
         });
     }
 
+    /// Whether the operator chose Conclave's object, in this run or an earlier one.
+    pub(super) fn is_kept(&self, outcome: &Applied) -> bool {
+        outcome.status == Status::Kept
+            || outcome.has_failed() && self.choice(&outcome.object) == Some(Choice::Keep)
+    }
+
     /// Reports an object's result. With `--keep`, the operator accepts that it did not move.
     pub(super) fn finish(&mut self, outcome: Applied) {
+        let (has_failed, is_kept) = (outcome.has_failed(), self.is_kept(&outcome));
         let Applied {
             object,
             mut status,
             detail,
         } = outcome;
-        let has_failed = matches!(
-            status,
-            Status::Conflict | Status::Blocked | Status::Rejected | Status::Unreadable | Status::Differs
-        );
         if has_failed && matches!(object, Object::Role { .. } | Object::AuthConfig(_)) {
             self.held_logins.insert(object.clone(), (status, detail.clone()));
         }
-        if has_failed && self.choice(&object) == Some(Choice::Keep) {
+        if is_kept {
             status = Status::Kept;
         } else if status == Status::Blocked
             && self.restrictions.explain(&detail)

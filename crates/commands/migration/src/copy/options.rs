@@ -90,10 +90,10 @@ impl Choices {
         Some(pattern.choice)
     }
 
-    /// Whether `--keep` names exactly this path.
-    pub(super) fn keeps_exactly(&self, path: &str) -> bool {
+    /// Whether the option for `choice` names exactly this path.
+    pub(super) fn is_exact(&self, choice: Choice, path: &str) -> bool {
         let mut patterns = self.0.iter();
-        let pattern = patterns.find(|pattern| pattern.choice == Choice::Keep && pattern.glob == path);
+        let pattern = patterns.find(|pattern| pattern.choice == choice && pattern.glob == path);
         pattern.inspect(|pattern| pattern.is_used.set(true)).is_some()
     }
 
