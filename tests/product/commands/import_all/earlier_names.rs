@@ -144,42 +144,6 @@ async fn an_entity_that_is_kept_in_place_of_the_sources_gets_only_its_names() {
 }
 
 #[tokio::test]
-async fn only_an_exact_path_overwrites_an_offboarding() {
-    let cluster = || TestCluster::builder().nodes(1).start();
-    let (old, new) = tokio::join!(cluster(), cluster());
-    let (source, destination) = (Vault::root(&old), Vault::root(&new));
-    let write = async |vault: &Vault, id: &str, name: &str, is_disabled: bool| {
-        let body = json!({"entity": {"id": id, "name": name, "disabled": is_disabled}});
-        vault.post("sys/import/entity", body).await.expect(204);
-    };
-    let is_disabled = async |name: &str| {
-        let entity = destination.get(&format!("identity/entity/name/{name}")).await;
-        entity.expect(200).json()["data"]["disabled"] == true
-    };
-    write(&source, "ada", "ada", false).await;
-    write(&source, "returning", "kim", true).await;
-    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
-    import.report(&[], 0).await;
-    write(&source, "returning", "kim", false).await;
-    write(&source, "theirs", "grace", false).await;
-    write(&destination, "ada", "ada", true).await;
-    write(&destination, "ours", "grace", true).await;
-
-    let report = import.report(&["--overwrite", "*"], 5).await;
-    let paths = ["identity/entity/name/ada", "identity/entity/name/grace"];
-    assert_eq!(paths.map(|path| report.status(path)), ["conflict"; 2]);
-    assert!(is_disabled("ada").await && is_disabled("grace").await && !is_disabled("kim").await);
-    let options = ["--overwrite", paths[0], "--overwrite", paths[1]];
-    let row = import
-        .report(&options, 0)
-        .await
-        .entry("objects", paths[0])
-        .to_string();
-    assert!(row.contains("can log in again"), "{row}");
-    assert!(!is_disabled("ada").await && !is_disabled("grace").await);
-}
-
-#[tokio::test]
 async fn a_dry_run_announces_the_pruning_of_an_entity_that_loses_its_alias() {
     let cluster = || TestCluster::builder().nodes(1).start();
     let (old, new) = tokio::join!(cluster(), cluster());

@@ -8,6 +8,7 @@ mod command;
 mod default_mount;
 mod earlier_names;
 mod memberships;
+mod offboardings;
 mod terraform_state;
 
 use command::{Import, Report};

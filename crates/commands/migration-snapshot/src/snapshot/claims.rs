@@ -1,7 +1,7 @@
 //! The names and aliases that only one entity or group of a namespace can have.
 
 use super::{Alias, Entity, Fields, Group, Namespace, Object, to_fields};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Something that only one entity or group can have. Names are in lower case.
 #[derive(PartialEq, Eq, Hash)]
@@ -11,11 +11,48 @@ pub enum Claim {
     AliasId(String),
 }
 
+/// Which of Conclave's entities or groups has each name and alias.
+pub struct Holders {
+    pub by_claim: HashMap<Claim, Object>,
+    /// The holders that lose a name or alias in this run, and whether each was as an import left it.
+    pub previous_holders: BTreeMap<Object, bool>,
+    /// Everything that the objects which take from them have.
+    pub taken_claims: HashSet<Claim>,
+}
+
+impl Holders {
+    pub fn new(object_claims: impl Iterator<Item = (Object, Vec<Claim>)>) -> Self {
+        let pairs = object_claims
+            .flat_map(|(object, claims)| claims.into_iter().map(move |claim| (claim, object.clone())));
+        Self {
+            by_claim: pairs.collect(),
+            previous_holders: BTreeMap::new(),
+            taken_claims: HashSet::new(),
+        }
+    }
+}
+
 /// The claims of an entity or group with this name and these aliases.
 pub fn claims<'n>(name: &str, aliases: impl IntoIterator<Item = &'n Alias>) -> Vec<Claim> {
     let mut claims = vec![Claim::Name(name.to_lowercase())];
     claims.extend(aliases.into_iter().flat_map(alias_claims));
     claims
+}
+
+impl Entity {
+    /// Whether replacing this disabled entity with `new_entity` lets one of its logins or certificates in again.
+    pub fn is_unlocked_by(&self, new_entity: &Self) -> bool {
+        let login = |alias: &Alias| (alias.mount_accessor.clone(), alias.name.to_lowercase());
+        let new_logins: HashSet<_> = new_entity.aliases.iter().map(login).collect();
+        !new_entity.disabled
+            || self
+                .aliases
+                .iter()
+                .any(|alias| !new_logins.contains(&login(alias)))
+            || !self
+                .certificate_principals
+                .is_subset(&new_entity.certificate_principals)
+    }
 }
 
 fn alias_claims(alias: &Alias) -> [Claim; 2] {

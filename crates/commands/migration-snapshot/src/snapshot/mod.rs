@@ -11,6 +11,7 @@ pub mod normalize;
 mod object;
 pub mod oidc;
 mod read;
+pub mod relations;
 mod reported_groups;
 
 pub use earlier_names::{NamesByEntity, NamesById, missing_names, names_for_kept_entity};

@@ -416,7 +416,11 @@ fn decide(
 }
 
 /// A choice to keep Conclave's object holds until either side changes.
-fn digest_of_both(object: &Object, source_fields: &Fields, destination_fields: Option<&Fields>) -> String {
+pub(super) fn digest_of_both(
+    object: &Object,
+    source_fields: &Fields,
+    destination_fields: Option<&Fields>,
+) -> String {
     digest_of(&(
         digest(object, source_fields),
         destination_fields.map(|destination_fields| digest(object, destination_fields)),

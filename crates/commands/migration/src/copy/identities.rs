@@ -6,7 +6,6 @@ use super::{
     change::{BATCH_OBJECTS, Change, Decision},
     fields::{EARLIER_NAMES, differences, digest, digest_of},
     ledger::Record,
-    login_blocks::{mount_of, with_member_groups},
     namespace::NamespaceCopy,
     options::Choice,
 };
@@ -14,28 +13,20 @@ use crate::{
     report::Status,
     server::full_path,
     snapshot::{
-        Alias, Entity, Gap, Group, NamesByEntity, Namespace, Object, ReportedGroups,
-        claims::{Claim, claims, without_claims},
+        Alias, Entity, Gap, Group, NamesByEntity, Object, ReportedGroups,
+        claims::{Claim, Holders, claims, without_claims},
         missing_names, names_for_kept_entity,
         normalize::GROUP_MAX_AGE,
+        relations::{is_blank_entity, mount_of, with_member_groups},
         to_fields,
     },
 };
 use conclave_client::ClientError;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Why objects are not written, by ID.
 type Obstacles = HashMap<String, (Status, String)>;
-
-/// Which of Conclave's entities or groups has each name and alias.
-struct Holders {
-    by_claim: HashMap<Claim, Object>,
-    /// The holders that lose a name or alias in this run, and whether each was as an import left it.
-    previous_holders: BTreeMap<Object, bool>,
-    /// Everything that the objects which take from them have.
-    taken_claims: HashSet<Claim>,
-}
 
 impl<'a> NamespaceCopy<'a> {
     pub(super) async fn copy_identities(&mut self) -> Result<(), ClientError> {
@@ -160,6 +151,7 @@ impl<'a> NamespaceCopy<'a> {
         }));
         let group_reports = [&ReportedGroups::new(&self.source), destination_reports];
         let missing_names = self.record_missing_names();
+        self.record_offboardings();
         let ids: Vec<String> = self.source.entities.keys().cloned().collect();
         self.start_step("copying", "identity/entity", ids.len());
         let mut has_written = false;
@@ -244,6 +236,7 @@ impl<'a> NamespaceCopy<'a> {
                 result => result.map(|()| format!("an offboarding will ask about {subject}"))?,
             });
         }
+        notes.dedup();
         Ok(notes)
     }
 
@@ -357,11 +350,12 @@ impl<'a> NamespaceCopy<'a> {
             .filter(|_| !source.disabled)
         {
             Some((status, reason)) => change.decision = Decision::Held(status, reason),
-            None => self.resolve_claims(
-                &mut change,
-                claims(&new_entity.name, &new_entity.aliases),
-                holders,
-            ),
+            None => {
+                let claims = claims(&new_entity.name, &new_entity.aliases);
+                let others = claims.iter().filter_map(|claim| holders.by_claim.get(claim));
+                self.protect_offboardings(&mut change, &new_entity, others);
+                self.resolve_claims(&mut change, claims, holders);
+            }
         }
         change
     }
@@ -403,7 +397,6 @@ impl<'a> NamespaceCopy<'a> {
             .filter(|holder| **holder != change.object)
             .cloned()
             .collect();
-        self.hold_if_enabling(change, &others);
         if others.is_empty() || !change.decision.writes() {
             return;
         }
@@ -415,7 +408,8 @@ impl<'a> NamespaceCopy<'a> {
                 .any(|claim| claims.contains(claim))
         };
         let is_protected = |holder: &&Object| {
-            !(is_released(holder) && (self.is_as_imported(holder) || self.is_blank_entity(holder)))
+            !(is_released(holder)
+                && (self.is_as_imported(holder) || is_blank_entity(&self.destination, holder)))
         };
         if let Some(holder) = others.iter().find(is_protected)
             && self.choice(&change.object) != Some(Choice::Overwrite)
@@ -438,33 +432,6 @@ impl<'a> NamespaceCopy<'a> {
                 ));
             }
             holders.previous_holders.entry(holder).or_insert(is_as_imported);
-        }
-    }
-
-    /// Keeps a pattern such as `--overwrite '*'` from undoing an offboarding in Conclave, by enabling the entity or by taking
-    /// the name or an alias of one of `holders`.
-    fn hold_if_enabling(&self, change: &mut Change<'a>, holders: &BTreeSet<Object>) {
-        let is_disabled = |object: &Object, namespace: &Namespace| matches!(object, Object::Entity(id) if namespace.entities.get(id).is_some_and(|entity| entity.disabled));
-        let is_offboarded =
-            |object: &Object| is_disabled(object, &self.destination) && !self.is_as_imported(object);
-        let mut objects = holders.iter().chain([&change.object]);
-        if !change.decision.writes()
-            || is_disabled(&change.object, &self.source)
-            || !objects.any(is_offboarded)
-        {
-            return;
-        }
-        if self
-            .run
-            .options
-            .choices
-            .is_exact(Choice::Overwrite, &self.label(&change.object))
-        {
-            let note = "someone who was disabled in Conclave can log in again";
-            change.notes.push(note.to_owned());
-        } else {
-            let reason = "someone who is disabled in Conclave could log in again; choose with --keep, or --overwrite with this exact path";
-            change.decision = Decision::Held(Status::Conflict, reason.to_owned());
         }
     }
 
@@ -502,21 +469,6 @@ impl<'a> NamespaceCopy<'a> {
         let is_same = differences(&user, &user.get(&self.source)?, &destination_fields).is_empty();
         (!is_same && self.choice(&user).is_none())
             .then(|| (Status::Blocked, format!("it depends on {}", self.label(&user))))
-    }
-
-    /// Whether a login in Conclave created this entity, and no one has given it anything since.
-    fn is_blank_entity(&self, object: &Object) -> bool {
-        let Object::Entity(id) = object else { return false };
-        let Some(entity) = self.destination.entities.get(id) else {
-            return false;
-        };
-        let is_member = |group: &Group| !group.is_external() && group.member_entity_ids.contains(id);
-        entity.name.starts_with("entity_")
-            && !entity.disabled
-            && entity.policies.is_empty()
-            && entity.metadata.is_empty()
-            && entity.aliases.len() == 1
-            && !self.destination.groups.values().any(is_member)
     }
 
     /// Reads the objects that lost a name or alias. That loss is not a change made in Conclave.
@@ -560,18 +512,6 @@ impl<'a> NamespaceCopy<'a> {
             self.run.progress.tick();
         }
         Ok(())
-    }
-}
-
-impl Holders {
-    fn new(object_claims: impl Iterator<Item = (Object, Vec<Claim>)>) -> Self {
-        let pairs = object_claims
-            .flat_map(|(object, claims)| claims.into_iter().map(move |claim| (claim, object.clone())));
-        Self {
-            by_claim: pairs.collect(),
-            previous_holders: BTreeMap::new(),
-            taken_claims: HashSet::new(),
-        }
     }
 }
 

@@ -39,6 +39,9 @@ pub(super) struct Record {
     pub(super) digest: Option<String>,
     /// For an entity: the digest of what its logins had reported at that time.
     pub(super) logins_digest: Option<String>,
+    /// For an entity: whether it was disabled in Conclave, and not by an import.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_offboarded: bool,
     /// The digest of both sides when the operator chose Conclave's.
     pub(super) kept: Option<String>,
     /// For a KV mount: its accessor at the source, which marks the imported versions.

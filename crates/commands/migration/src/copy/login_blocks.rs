@@ -3,10 +3,13 @@
 
 use crate::{
     report::Status,
-    snapshot::{Alias, Entity, Fields, Group, Mount, Namespace},
+    snapshot::{
+        Entity, Fields, Namespace,
+        relations::{mount_of, with_member_groups},
+    },
 };
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The first reason for each blocked mount or alias.
 #[derive(Clone, Default)]
@@ -56,30 +59,6 @@ impl LoginBlocks {
         let keys = [None, Some(alias.to_lowercase())].map(|alias| (mount.to_owned(), alias));
         keys.iter().find_map(|key| self.reasons.get(key)).cloned()
     }
-}
-
-/// A group and all groups whose members are also its members.
-pub(super) fn with_member_groups<'n>(namespace: &'n Namespace, id: &str) -> Vec<&'n Group> {
-    let (mut groups, mut visited) = (Vec::new(), BTreeSet::new());
-    let mut pending = Vec::from_iter(namespace.groups.get(id));
-    while let Some(group) = pending.pop() {
-        if visited.insert(&group.id) {
-            pending.extend(
-                group
-                    .member_group_ids
-                    .iter()
-                    .filter_map(|id| namespace.groups.get(id)),
-            );
-            groups.push(group);
-        }
-    }
-    groups
-}
-
-/// The path of an alias's auth mount, and the mount.
-pub(super) fn mount_of<'n>(namespace: &'n Namespace, alias: &Alias) -> Option<(&'n String, &'n Mount)> {
-    let mut mounts = namespace.auth_mounts.iter();
-    mounts.find(|(_, mount)| mount.accessor == alias.mount_accessor)
 }
 
 #[cfg(test)]

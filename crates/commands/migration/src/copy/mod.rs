@@ -8,6 +8,7 @@
 //! | `fields` | compares an object's fields, and builds its write request |
 //! | `change` | decides whether an object is written, writes it and reads it back |
 //! | `mounts`, `policies`, `identities`, `roles`, `quotas` | the rules for each kind of object |
+//! | `offboardings` | keeps people who were disabled in Conclave locked out |
 //! | `identifiers` | keeps accessors, UUIDs and namespace IDs, and reports those that change |
 //! | `mapped_logins` | the configuration and mappings of LDAP and GitHub mounts |
 //! | `aws_logins` | the configuration of AWS auth mounts, and what is special about their roles |
@@ -57,6 +58,7 @@ mod login_differences;
 mod mapped_logins;
 mod mounts;
 mod namespace;
+mod offboardings;
 mod oidc;
 pub mod one_mount;
 mod options;

@@ -7,7 +7,6 @@ use super::{
     change::{Change, Decision},
     engines::text_field,
     fields::differences,
-    login_blocks::with_member_groups,
     mounts::is_set,
     namespace::NamespaceCopy,
     options::Choice,
@@ -21,6 +20,7 @@ use crate::{
             self, ALLOW_ALL, CONFIG, DEFAULT_KEY, DEFAULT_PROVIDER, DIRECTORIES, EFFECTIVE_ISSUER,
             SECRET_DIGEST,
         },
+        relations::with_member_groups,
         to_fields,
     },
 };

@@ -182,16 +182,15 @@ impl NamespaceCopy<'_> {
                 Gap::Namespaces | Gap::Oidc(_) | Gap::PasswordPolicies | Gap::Quotas
             )
         };
-        let is_disabled = matches!(object, Object::Entity(id) if self.destination.entities[id].disabled);
         let is_created = self.record(object).is_some_and(|record| record.is_created);
         Some(match object {
             Object::Namespace(_) => "a namespace is never pruned; remove it with `conclave namespace delete`",
+            _ if self.disabled_entity(object).is_some() => WOULD_WIDEN,
             _ if !is_created => "no import created it, so delete it yourself",
             _ if !self.is_as_imported(object) && !self.is_staged(object) => {
                 "it was changed or restored in Conclave, so delete it yourself"
             }
             Object::Crl { .. } => WOULD_WIDEN,
-            _ if is_disabled => WOULD_WIDEN,
             _ if !self.run.options.prunes => "--prune deletes it",
             _ if self.choice(object) == Some(Choice::Keep) => "--keep protects it",
             Object::Oidc(route) if oidc::is_used(&self.destination, route) => {

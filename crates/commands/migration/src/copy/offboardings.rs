@@ -1,0 +1,65 @@
+//! Keeps an import from undoing an offboarding in Conclave, unless `--overwrite` has the entity's exact path.
+
+use super::{
+    change::{Change, Decision, digest_of_both},
+    namespace::NamespaceCopy,
+    options::Choice,
+};
+use crate::{
+    report::Status,
+    snapshot::{Entity, Object},
+};
+
+impl NamespaceCopy<'_> {
+    /// Records which entities were disabled in Conclave. Once the source has disabled one too, no difference shows that.
+    pub(super) fn record_offboardings(&mut self) {
+        for id in Vec::from_iter(self.destination.entities.keys().cloned()) {
+            let (is_at_source, object) = (self.source.entities.contains_key(&id), Object::Entity(id));
+            let recorded = self.record(&object).map(|record| record.is_offboarded);
+            let is_offboarded = self.is_offboarded(&object);
+            if recorded.or(is_at_source.then_some(false)) == Some(!is_offboarded) {
+                self.update_record(&object, |record| record.is_offboarded = is_offboarded);
+            }
+        }
+    }
+
+    fn is_offboarded(&self, object: &Object) -> bool {
+        let is_recorded = || self.record(object).is_some_and(|record| record.is_offboarded);
+        self.disabled_entity(object).is_some() && (is_recorded() || !self.is_as_imported(object))
+    }
+
+    pub(super) fn disabled_entity(&self, object: &Object) -> Option<&Entity> {
+        let Object::Entity(id) = object else { return None };
+        self.destination.entities.get(id).filter(|entity| entity.disabled)
+    }
+
+    /// Checks the change to `new_entity`. `holders` are Conclave's entities that have its name or one of its aliases.
+    pub(super) fn protect_offboardings<'h>(
+        &self,
+        change: &mut Change<'_>,
+        new_entity: &Entity,
+        holders: impl Iterator<Item = &'h Object>,
+    ) {
+        let (object, choices) = (&change.object, &self.run.options.choices);
+        let mut unlocked = Vec::from_iter(holders.filter(|holder| *holder != object && !new_entity.disabled));
+        let is_unlocked = |entity: &&Entity| entity.is_unlocked_by(new_entity);
+        unlocked.extend(self.disabled_entity(object).filter(is_unlocked).map(|_| object));
+        unlocked.retain(|object| self.disabled_entity(object).is_some());
+        if unlocked.is_empty() {
+            return;
+        }
+        let needs_choice = unlocked.iter().any(|object| self.is_offboarded(object))
+            && !choices.is_exact(Choice::Overwrite, &self.label(object));
+        let fields = object.get(&self.destination);
+        let digest = digest_of_both(object, &change.source_fields, fields.as_ref());
+        let was_kept = self.record(object).and_then(|record| record.kept.as_ref()) == Some(&digest);
+        let reason = "it would let an offboarded person log in again, so --overwrite needs this exact path";
+        match &mut change.decision {
+            Decision::Held(Status::Conflict, text) if needs_choice => *text = format!("{text}; {reason}"),
+            decision if !decision.writes() => {}
+            _ if !needs_choice => change.notes.push("it unlocks a disabled login".to_owned()),
+            decision if was_kept || self.choice(object) == Some(Choice::Keep) => *decision = Decision::Kept,
+            decision => *decision = Decision::Held(Status::Conflict, format!("{reason}; or use --keep")),
+        }
+    }
+}

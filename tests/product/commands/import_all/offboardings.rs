@@ -1,0 +1,103 @@
+//! An import keeps people locked out who were disabled in Conclave.
+
+use super::command::Import;
+use conclave_testkit::{TestCluster, vault::Vault};
+use serde_json::json;
+
+/// Writes an entity whose logins are aliases at the token method.
+async fn write(vault: &Vault, (id, name): (&str, &str), is_disabled: bool, login: Option<&str>) {
+    let accessor = vault.get("sys/auth").await.expect(200).json()["data"]["token/"]["accessor"].clone();
+    let alias = login.map(|name| json!({"id": name, "mount_accessor": accessor, "name": name}));
+    let entity = json!({"id": id, "name": name, "disabled": is_disabled, "aliases": Vec::from_iter(alias)});
+    vault
+        .post("sys/import/entity", json!({"entity": entity}))
+        .await
+        .expect(204);
+}
+
+async fn is_disabled(vault: &Vault, path: &str) -> bool {
+    vault.get(path).await.expect(200).json()["data"]["disabled"] == true
+}
+
+#[tokio::test]
+async fn only_an_exact_path_overwrites_an_offboarding() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    write(&source, ("ada", "ada"), false, None).await;
+    write(&source, ("kim", "kim"), true, None).await;
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    import.report(&[], 0).await;
+    write(&source, ("kim", "kim"), false, None).await;
+    write(&source, ("theirs", "grace"), false, None).await;
+    write(&destination, ("ada", "ada"), true, None).await;
+    write(&destination, ("ours", "grace"), true, None).await;
+
+    let paths = ["identity/entity/name/ada", "identity/entity/name/grace"];
+    for options in [&[][..], &["--overwrite", "*"]] {
+        let report = import.report(options, 5).await;
+        for path in paths {
+            let row = report.entry("objects", path).to_string();
+            assert!(
+                row.contains("exact path") && is_disabled(&destination, path).await,
+                "{row}"
+            );
+        }
+    }
+    assert!(!is_disabled(&destination, "identity/entity/name/kim").await);
+    let report = import
+        .report(&["--overwrite", paths[0], "--overwrite", paths[1]], 0)
+        .await;
+    for path in paths {
+        let row = report.entry("objects", path).to_string();
+        assert!(
+            row.contains("unlocks") && !is_disabled(&destination, path).await,
+            "{row}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_offboarding_lasts_after_the_source_has_disabled_the_person_too() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    let names = ["enabled", "moved", "deleted"];
+    for name in names {
+        write(&source, (name, name), false, Some(name)).await;
+    }
+    import.report(&[], 0).await;
+    for name in names {
+        write(&destination, (name, name), true, Some(name)).await;
+    }
+    for name in ["enabled", "moved"] {
+        write(&source, (name, name), true, Some(name)).await;
+    }
+    source.delete("identity/entity/id/deleted").await.expect(204);
+    let report = import.report(&[], 0).await;
+    let row = report
+        .entry("objects", "identity/entity/name/deleted")
+        .to_string();
+    assert!(row.contains("could widen access"), "{row}");
+
+    write(&source, ("enabled", "enabled"), false, Some("enabled")).await;
+    write(&source, ("moved", "moved"), true, None).await;
+    write(&source, ("taker", "taker"), false, Some("moved")).await;
+    for options in [&[][..], &["--overwrite", "*", "--prune"]] {
+        let report = import.report(options, 5).await;
+        for name in ["enabled", "moved", "taker"] {
+            assert_eq!(report.status(&format!("identity/entity/name/{name}")), "conflict");
+        }
+        for name in names {
+            let alias = destination.get(&format!("identity/entity-alias/id/{name}")).await;
+            assert_eq!(alias.expect(200).json()["data"]["canonical_id"], name);
+            assert!(is_disabled(&destination, &format!("identity/entity/id/{name}")).await);
+        }
+    }
+    for options in [&["--keep", "identity/entity/*"][..], &[]] {
+        let report = import.report(options, 0).await;
+        assert_eq!(report.status("identity/entity/name/taker"), "kept");
+        assert!(is_disabled(&destination, "identity/entity/id/enabled").await);
+    }
+}
