@@ -79,7 +79,7 @@ async fn an_offboarding_lasts_after_the_source_has_disabled_the_person_too() {
     let row = report
         .entry("objects", "identity/entity/name/deleted")
         .to_string();
-    assert!(row.contains("could widen access"), "{row}");
+    assert!(row.contains("its logins would work again"), "{row}");
 
     write(&source, ("enabled", "enabled"), false, Some("enabled")).await;
     write(&source, ("moved", "moved"), true, None).await;
@@ -100,4 +100,48 @@ async fn an_offboarding_lasts_after_the_source_has_disabled_the_person_too() {
         assert_eq!(report.status("identity/entity/name/taker"), "kept");
         assert!(is_disabled(&destination, "identity/entity/id/enabled").await);
     }
+}
+
+#[tokio::test]
+async fn a_disabled_entity_that_takes_an_offboarded_login_stays_disabled() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    write(&source, ("ada", "ada"), false, Some("login")).await;
+    import.report(&[], 0).await;
+    write(&destination, ("ada", "ada"), true, Some("login")).await;
+    write(&source, ("ada", "ada"), true, Some("login")).await;
+    import.report(&[], 0).await;
+    source.delete("identity/entity/id/ada").await.expect(204);
+    write(&source, ("taker", "taker"), true, Some("login")).await;
+    import.report(&[], 0).await;
+    write(&source, ("taker", "taker"), false, Some("login")).await;
+    let path = "identity/entity/name/taker";
+    assert_eq!(import.report(&[], 5).await.status(path), "conflict");
+    assert!(is_disabled(&destination, path).await);
+}
+
+#[tokio::test]
+async fn keeping_an_offboarded_entity_admits_no_new_login_of_theirs() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    write(&source, ("ada", "ada"), false, None).await;
+    import.report(&[], 0).await;
+    write(&destination, ("ada", "ada"), true, None).await;
+    let response = source.post("sys/auth/approle", json!({"type": "approle"})).await;
+    response.expect(204);
+    for name in ["hers", "other"] {
+        let path = format!("auth/approle/role/{name}");
+        source.post(&path, json!({"role_id": name})).await.expect(204);
+    }
+    let accessor = source.get("sys/auth/approle").await.expect(200).json()["data"]["accessor"].clone();
+    let alias = json!({"name": "hers", "mount_accessor": accessor, "canonical_id": "ada"});
+    source.post("identity/entity-alias", alias).await.expect(200);
+    let report = import.report(&["--keep", "identity/entity/name/ada"], 5).await;
+    assert_eq!(report.status("auth/approle/role/hers"), "blocked");
+    destination.get("auth/approle/role/hers").await.expect(404);
+    destination.get("auth/approle/role/other").await.expect(200);
 }

@@ -40,18 +40,18 @@ pub fn claims<'n>(name: &str, aliases: impl IntoIterator<Item = &'n Alias>) -> V
 }
 
 impl Entity {
+    pub fn has_login(&self, mount_accessor: &str, name: &str) -> bool {
+        let mut aliases = self.aliases.iter();
+        aliases.any(|alias| {
+            alias.mount_accessor == mount_accessor && alias.name.to_lowercase() == name.to_lowercase()
+        })
+    }
+
     /// Whether replacing this disabled entity with `new_entity` lets one of its logins or certificates in again.
     pub fn is_unlocked_by(&self, new_entity: &Self) -> bool {
-        let login = |alias: &Alias| (alias.mount_accessor.clone(), alias.name.to_lowercase());
-        let new_logins: HashSet<_> = new_entity.aliases.iter().map(login).collect();
-        !new_entity.disabled
-            || self
-                .aliases
-                .iter()
-                .any(|alias| !new_logins.contains(&login(alias)))
-            || !self
-                .certificate_principals
-                .is_subset(&new_entity.certificate_principals)
+        let is_kept = |alias: &Alias| new_entity.has_login(&alias.mount_accessor, &alias.name);
+        let (principals, new_principals) = (&self.certificate_principals, &new_entity.certificate_principals);
+        !(new_entity.disabled && self.aliases.iter().all(is_kept) && principals.is_subset(new_principals))
     }
 }
 

@@ -58,6 +58,7 @@ impl<'a> NamespaceCopy<'a> {
                 _ => {}
             }
         }
+        self.block_missing_logins();
         Ok(())
     }
 
@@ -173,6 +174,7 @@ impl<'a> NamespaceCopy<'a> {
                     let detail = Some(outcome.detail).filter(|detail| !detail.is_empty());
                     outcome.detail = Vec::from_iter(detail.into_iter().chain(notes)).join("; ");
                 }
+                self.pass_on_offboarding(&outcome.object, &holders);
                 let is_still_enabled = self
                     .destination
                     .entities
@@ -436,7 +438,7 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     /// What an entity or group has at the source, with Conclave's accessors.
-    fn claims_at_source(&self, object: &Object) -> Vec<Claim> {
+    pub(super) fn claims_at_source(&self, object: &Object) -> Vec<Claim> {
         let name_and_aliases = match object {
             Object::Entity(id) => self
                 .source

@@ -7,7 +7,10 @@ use super::{
 };
 use crate::{
     report::Status,
-    snapshot::{Entity, Object},
+    snapshot::{
+        Entity, Object,
+        claims::{Claim, Holders},
+    },
 };
 
 impl NamespaceCopy<'_> {
@@ -19,6 +22,41 @@ impl NamespaceCopy<'_> {
             let is_offboarded = self.is_offboarded(&object);
             if recorded.or(is_at_source.then_some(false)) == Some(!is_offboarded) {
                 self.update_record(&object, |record| record.is_offboarded = is_offboarded);
+            }
+        }
+    }
+
+    /// Records that a disabled entity has taken a name or alias from an offboarded one, so that enabling it is a conflict too.
+    pub(super) fn pass_on_offboarding(&mut self, object: &Object, holders: &Holders) {
+        let is_offboarded = |claim: &Claim| {
+            holders
+                .by_claim
+                .get(claim)
+                .is_some_and(|holder| self.is_offboarded(holder))
+        };
+        if self.disabled_entity(object).is_some() && self.claims_at_source(object).iter().any(is_offboarded) {
+            self.update_record(object, |record| record.is_offboarded = true);
+        }
+    }
+
+    /// Blocks the logins that a kept, offboarded entity has only at the source. In Conclave they would be a new person's.
+    pub(super) fn block_missing_logins(&mut self) {
+        for object in &self.kept_objects {
+            if let Some(kept_entity) = self
+                .disabled_entity(object)
+                .filter(|_| self.is_offboarded(object))
+                && let Some(mut entity) = self.source.entities.get(&kept_entity.id).cloned()
+            {
+                entity.aliases.retain(|alias| {
+                    let accessor = self.accessors.get(&alias.mount_accessor);
+                    !accessor.is_some_and(|accessor| kept_entity.has_login(accessor, &alias.name))
+                });
+                let reason = format!(
+                    "{} is offboarded in Conclave, but could log in here; disable them at the source, and overwrite their entity",
+                    kept_entity.name
+                );
+                self.login_blocks
+                    .block_entity(&self.source, &entity, Status::Blocked, &reason);
             }
         }
     }
@@ -48,12 +86,16 @@ impl NamespaceCopy<'_> {
         if unlocked.is_empty() {
             return;
         }
-        let needs_choice = unlocked.iter().any(|object| self.is_offboarded(object))
-            && !choices.is_exact(Choice::Overwrite, &self.label(object));
+        let offboarded = unlocked.iter().find(|object| self.is_offboarded(object));
+        let name = offboarded.and_then(|object| Some(self.disabled_entity(object)?.name.as_str()));
+        let needs_choice = name.is_some() && !choices.is_exact(Choice::Overwrite, &self.label(object));
         let fields = object.get(&self.destination);
         let digest = digest_of_both(object, &change.source_fields, fields.as_ref());
         let was_kept = self.record(object).and_then(|record| record.kept.as_ref()) == Some(&digest);
-        let reason = "it would let an offboarded person log in again, so --overwrite needs this exact path";
+        let reason = format!(
+            "{} is offboarded and could log in again, so --overwrite needs this exact path",
+            name.unwrap_or_default()
+        );
         match &mut change.decision {
             Decision::Held(Status::Conflict, text) if needs_choice => *text = format!("{text}; {reason}"),
             decision if !decision.writes() => {}

@@ -185,7 +185,9 @@ impl NamespaceCopy<'_> {
         let is_created = self.record(object).is_some_and(|record| record.is_created);
         Some(match object {
             Object::Namespace(_) => "a namespace is never pruned; remove it with `conclave namespace delete`",
-            _ if self.disabled_entity(object).is_some() => WOULD_WIDEN,
+            _ if self.disabled_entity(object).is_some() => {
+                "it stays, because it is disabled, and its logins would work again without it"
+            }
             _ if !is_created => "no import created it, so delete it yourself",
             _ if !self.is_as_imported(object) && !self.is_staged(object) => {
                 "it was changed or restored in Conclave, so delete it yourself"

@@ -3,11 +3,7 @@
 //! Connections and static roles are created with `hold_rotation`, because the source still rotates their passwords. Only the
 //! operator ends that hold, and no later run restores it.
 
-use super::{
-    connection_url::{PASSWORD_TEMPLATE, separate_password},
-    dependency_obstacle, has_moved,
-    root_credential::RootCredential,
-};
+use super::{dependency_obstacle, has_moved, root_credential::RootCredential};
 use crate::{
     copy::{
         engines::{MountPair, Outcome, WriteOnly, text_field},
@@ -18,6 +14,7 @@ use crate::{
     snapshot::{Fields, normalize::is_unset},
 };
 use conclave_client::ClientError;
+use conclave_migration_snapshot::connection_url::{PASSWORD_TEMPLATE, separate_password};
 use reqwest::StatusCode;
 use serde_json::Value;
 use std::collections::BTreeMap;

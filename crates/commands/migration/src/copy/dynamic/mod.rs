@@ -3,18 +3,14 @@
 //! | module | purpose |
 //! |---|---|
 //! | `database` | connections, dynamic roles, and static roles with their passwords |
-//! | `connection_url` | recovers a URL from the form in which Vault returns it |
 //! | `aws` | the configuration and the roles |
 //! | `root_credential` | the account with which Conclave logs in to the other system |
 //!
 //! Invariant: an import changes nothing in the other system, and leaves Conclave unable to rotate a password there.
 
 mod aws;
-mod connection_url;
 mod database;
 mod root_credential;
-
-pub(super) use connection_url::separate_password;
 
 use super::{
     engines::{MountPair, OrOutcome, Outcome},

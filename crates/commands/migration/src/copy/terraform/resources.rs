@@ -4,7 +4,7 @@ use super::{
     SECRET_ID, Scope, StateCredential, TOKEN, TerraformState, Usage, setting_text,
     state_file::{Attributes, Instance},
 };
-use crate::copy::dynamic::separate_password;
+use conclave_migration_snapshot::connection_url::separate_password;
 use std::cell::RefCell;
 use zeroize::Zeroizing;
 

@@ -7,11 +7,11 @@ use percent_encoding::percent_decode_str;
 use std::ops::Range;
 use zeroize::Zeroizing;
 
-pub(super) const PASSWORD_TEMPLATE: &str = "{{password}}";
+pub const PASSWORD_TEMPLATE: &str = "{{password}}";
 const REDACTED_PASSWORD: &str = "xxxxx";
 
 /// Returns the URL with `{{password}}` in place of its password, and that password if it is readable.
-pub(in crate::copy) fn separate_password(returned_url: &str) -> (String, Option<Zeroizing<String>>) {
+pub fn separate_password(returned_url: &str) -> (String, Option<Zeroizing<String>>) {
     let is_url = returned_url.contains("://");
     let is_keyword_form = !is_url
         && returned_url
