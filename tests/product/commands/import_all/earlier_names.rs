@@ -51,7 +51,10 @@ async fn earlier_names_follow_merges_and_moved_aliases() {
         .report(&["--prune", "--keep", "identity/entity/name/hopper"], 5)
         .await;
     let row = report.entry("objects", "identity/entity/name/hopper").to_string();
-    assert!(row.contains("its names at the source: grace"), "{row}");
+    assert!(
+        row.contains("hopper will ask about these names from the source: grace"),
+        "{row}"
+    );
     let target = read(&destination, "identity/entity/id/target").await;
     assert_eq!(target["earlier_names"], json!(["grace"]));
     assert_eq!(target["metadata"], json!({"desk": "7"}));

@@ -118,7 +118,8 @@ async fn a_disabled_entity_that_takes_an_offboarded_login_stays_disabled() {
     import.report(&[], 0).await;
     write(&source, ("taker", "taker"), false, Some("login")).await;
     let path = "identity/entity/name/taker";
-    assert_eq!(import.report(&[], 5).await.status(path), "conflict");
+    let row = import.report(&[], 5).await.entry("objects", path).to_string();
+    assert!(row.contains("undo an offboarding and unlock"), "{row}");
     assert!(is_disabled(&destination, path).await);
 }
 
@@ -144,4 +145,19 @@ async fn keeping_an_offboarded_entity_admits_no_new_login_of_theirs() {
     assert_eq!(report.status("auth/approle/role/hers"), "blocked");
     destination.get("auth/approle/role/hers").await.expect(404);
     destination.get("auth/approle/role/other").await.expect(200);
+
+    let accessor = destination.get("sys/auth/approle").await.expect(200).json()["data"]["accessor"].clone();
+    let alias = json!({"name": "hers", "mount_accessor": accessor, "canonical_id": "ada"});
+    destination.post("identity/entity-alias", alias).await.expect(200);
+    let row = import
+        .report(&[], 5)
+        .await
+        .entry("objects", "identity/entity/name/ada")
+        .to_string();
+    assert!(
+        row.contains("unlock a login of ada") && !row.contains("hers"),
+        "{row}"
+    );
+    let report = import.report(&["--keep", "identity/entity/name/ada"], 0).await;
+    assert_eq!(report.status("auth/approle/role/hers"), "created");
 }

@@ -1,6 +1,6 @@
 //! The names and aliases that only one entity or group of a namespace can have.
 
-use super::{Alias, Entity, Fields, Group, Namespace, Object, to_fields};
+use super::{Alias, Entity, Fields, Group, Namespace, Object, relations::mount_of, to_fields};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Something that only one entity or group can have. Names are in lower case.
@@ -52,6 +52,29 @@ impl Entity {
         let is_kept = |alias: &Alias| new_entity.has_login(&alias.mount_accessor, &alias.name);
         let (principals, new_principals) = (&self.certificate_principals, &new_entity.certificate_principals);
         !(new_entity.disabled && self.aliases.iter().all(is_kept) && principals.is_subset(new_principals))
+    }
+
+    /// For a report: the logins and certificates of this disabled entity that work again once `new_entity` has replaced it or
+    /// taken its aliases. Without any, it is the entity's name.
+    pub fn unlocked_logins(&self, namespace: &Namespace, new_entity: &Self) -> Vec<String> {
+        let is_unlocked = |is_at_new_entity: bool| match is_at_new_entity {
+            true => !new_entity.disabled,
+            false => self.id == new_entity.id,
+        };
+        let aliases = self.aliases.iter();
+        let aliases =
+            aliases.filter(|alias| is_unlocked(new_entity.has_login(&alias.mount_accessor, &alias.name)));
+        let mut logins = Vec::from_iter(aliases.map(|alias| match mount_of(namespace, alias) {
+            Some((path, mount)) if mount.engine != "approle" => format!("auth/{path}/{}", alias.name),
+            // The name may be a role ID.
+            _ => format!("a login of {}", self.name),
+        }));
+        let principals = self.certificate_principals.iter();
+        let principals =
+            principals.filter(|name| is_unlocked(new_entity.certificate_principals.contains(*name)));
+        logins.extend(principals.cloned());
+        logins.extend(logins.is_empty().then(|| self.name.clone()));
+        logins
     }
 }
 

@@ -222,7 +222,8 @@ impl<'a> NamespaceCopy<'a> {
             if names.is_empty() {
                 continue;
             }
-            let subject = format!("its names at the source: {}", names.join(", "));
+            let subject = format!("these names from the source: {}", names.join(", "));
+            let offboarding = format!("an offboarding of {}", entity.name);
             let (server, body) = (
                 &self.destination_server,
                 json!({"entity_id": entity.id, "names": names}),
@@ -233,12 +234,11 @@ impl<'a> NamespaceCopy<'a> {
             };
             notes.push(match result {
                 Err(ClientError::Invalid(reason) | ClientError::NotFound(reason)) => {
-                    format!("an offboarding will not ask about {subject} (a node may be too old: {reason})")
+                    format!("{offboarding} will not ask about {subject} (a node may be too old: {reason})")
                 }
-                result => result.map(|()| format!("an offboarding will ask about {subject}"))?,
+                result => result.map(|()| format!("{offboarding} will ask about {subject}"))?,
             });
         }
-        notes.dedup();
         Ok(notes)
     }
 

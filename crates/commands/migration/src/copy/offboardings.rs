@@ -12,6 +12,7 @@ use crate::{
         claims::{Claim, Holders},
     },
 };
+use std::collections::BTreeSet;
 
 impl NamespaceCopy<'_> {
     /// Records which entities were disabled in Conclave. Once the source has disabled one too, no difference shows that.
@@ -52,7 +53,7 @@ impl NamespaceCopy<'_> {
                     !accessor.is_some_and(|accessor| kept_entity.has_login(accessor, &alias.name))
                 });
                 let reason = format!(
-                    "{} is offboarded in Conclave, but could log in here; disable them at the source, and overwrite their entity",
+                    "{} is offboarded in Conclave, but has an alias here only at the source; create it for their entity in Conclave too",
                     kept_entity.name
                 );
                 self.login_blocks
@@ -86,20 +87,20 @@ impl NamespaceCopy<'_> {
         if unlocked.is_empty() {
             return;
         }
-        let offboarded = unlocked.iter().find(|object| self.is_offboarded(object));
-        let name = offboarded.and_then(|object| Some(self.disabled_entity(object)?.name.as_str()));
-        let needs_choice = name.is_some() && !choices.is_exact(Choice::Overwrite, &self.label(object));
+        let needs_choice = unlocked.iter().any(|object| self.is_offboarded(object))
+            && !choices.is_exact(Choice::Overwrite, &self.label(object));
+        let entities = unlocked.iter().filter_map(|object| self.disabled_entity(object));
+        let logins = entities.flat_map(|entity| entity.unlocked_logins(&self.destination, new_entity));
+        let logins = Vec::from_iter(BTreeSet::from_iter(logins)).join(", ");
         let fields = object.get(&self.destination);
         let digest = digest_of_both(object, &change.source_fields, fields.as_ref());
         let was_kept = self.record(object).and_then(|record| record.kept.as_ref()) == Some(&digest);
-        let reason = format!(
-            "{} is offboarded and could log in again, so --overwrite needs this exact path",
-            name.unwrap_or_default()
-        );
+        let reason =
+            format!("it would undo an offboarding and unlock {logins}, so --overwrite needs this exact path");
         match &mut change.decision {
             Decision::Held(Status::Conflict, text) if needs_choice => *text = format!("{text}; {reason}"),
             decision if !decision.writes() => {}
-            _ if !needs_choice => change.notes.push("it unlocks a disabled login".to_owned()),
+            _ if !needs_choice => change.notes.push(format!("it unlocks {logins}")),
             decision if was_kept || self.choice(object) == Some(Choice::Keep) => *decision = Decision::Kept,
             decision => *decision = Decision::Held(Status::Conflict, format!("{reason}; or use --keep")),
         }
