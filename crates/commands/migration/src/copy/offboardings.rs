@@ -53,8 +53,10 @@ impl NamespaceCopy<'_> {
                     !accessor.is_some_and(|accessor| kept_entity.has_login(accessor, &alias.name))
                 });
                 let reason = format!(
-                    "{} is offboarded in Conclave, but has an alias here only at the source; create it for their entity in Conclave too",
-                    kept_entity.name
+                    "{} is offboarded in Conclave, but has an alias here only at the source. If that login has been used in Conclave, \
+                     link it to {} with `conclave user link`, and offboard them again. Otherwise delete its account at the source, or \
+                     create the alias for that entity",
+                    kept_entity.name, kept_entity.id
                 );
                 self.login_blocks
                     .block_entity(&self.source, &entity, Status::Blocked, &reason);
