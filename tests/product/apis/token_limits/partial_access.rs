@@ -14,10 +14,11 @@ async fn rows_read(cluster: &TestCluster) -> u64 {
     metric(cluster, 0, "conclave_state_rows_read_total").await as u64
 }
 
-/// The response, and the fewest rows that it took in three attempts. The first builds the indexes.
+/// The response, and the fewest rows that it took in ten attempts. The first builds the indexes, and the counter includes
+/// background jobs, which can overlap several.
 pub(super) async fn read(cluster: &TestCluster, caller: &Vault, path: &str) -> (Value, u64) {
     let (mut data, mut rows) = (Value::Null, u64::MAX);
-    for _ in 0..3 {
+    for _ in 0..10 {
         let before = rows_read(cluster).await;
         data = caller.get(path).await.expect(200).json()["data"].take();
         rows = rows.min(rows_read(cluster).await - before);
