@@ -161,3 +161,24 @@ async fn keeping_an_offboarded_entity_admits_no_new_login_of_theirs() {
     let report = import.report(&["--keep", "identity/entity/name/ada"], 0).await;
     assert_eq!(report.status("auth/approle/role/hers"), "created");
 }
+
+#[tokio::test]
+async fn offboarding_someone_whom_an_import_has_disabled_lasts() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    for name in ["ada", "kim"] {
+        write(&source, (name, name), true, None).await;
+    }
+    import.report(&[], 0).await;
+    import.report(&[], 0).await.assert_nothing_copied();
+    new.succeed(&["user", "offboard", "ada", "--yes"]);
+    for name in ["ada", "kim"] {
+        write(&source, (name, name), false, None).await;
+    }
+    let path = "identity/entity/name/ada";
+    assert_eq!(import.report(&[], 5).await.status(path), "conflict");
+    assert!(is_disabled(&destination, path).await);
+    assert!(!is_disabled(&destination, "identity/entity/name/kim").await);
+}

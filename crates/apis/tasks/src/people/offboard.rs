@@ -145,9 +145,8 @@ async fn lock_out(
 ) -> Result<usize, TaskError> {
     let api = &inquiry.api;
     account.ensure_entity(inquiry, false, steps).await?;
-    if !account.person.is_disabled {
-        set_disabled(api, account, true).await?;
-    }
+    // Also if it is disabled already: the new update time tells an import that this is no longer the source's decision.
+    set_disabled(api, account, true).await?;
     steps.push(disabling_step(account, true, false));
     // Of two runs that each counted on the other's person, at least the later one sees that here.
     if cover == Cover::Other

@@ -112,6 +112,11 @@ pub struct Entity {
     pub earlier_names: Vec<String>,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub merged_entity_ids: Vec<String>,
+    #[serde(
+        deserialize_with = "null_as_default",
+        skip_serializing_if = "String::is_empty"
+    )]
+    pub last_update_time: String,
 }
 
 /// An entity's or an external group's name at one auth mount.

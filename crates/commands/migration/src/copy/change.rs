@@ -368,6 +368,7 @@ impl<'a> NamespaceCopy<'a> {
                 .map(|mount| mount.accessor.clone()),
             _ => None,
         };
+        self.record_update_time(object);
         self.update_record(object, |record| {
             record.logins_digest = change.logins_digest.clone().or(record.logins_digest.take());
             record.digest = digest;

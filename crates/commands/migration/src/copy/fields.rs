@@ -190,7 +190,9 @@ fn without_read_only(object: &Object, fields: &Fields) -> Fields {
     let mut fields = fields.clone();
     fields.retain(|name, _| !READ_ONLY_FIELDS.contains(&name.as_str()));
     if let Object::Entity(_) = object {
-        fields.retain(|name, _| name != EARLIER_NAMES && name != "merged_entity_ids");
+        fields.retain(|name, _| {
+            ![EARLIER_NAMES, "merged_entity_ids", "last_update_time"].contains(&name.as_str())
+        });
         let aliases = fields.get_mut("aliases").and_then(Value::as_array_mut);
         for alias in aliases.into_iter().flatten().filter_map(Value::as_object_mut) {
             alias.retain(|name, _| name != EARLIER_NAMES && name != "verified_email");

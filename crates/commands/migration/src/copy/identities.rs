@@ -485,6 +485,9 @@ impl<'a> NamespaceCopy<'a> {
                 self.update_record(&object, |record| record.digest = Some(digest(&object, fields)));
             }
             object.set(&mut self.destination, fields);
+            if was_as_imported {
+                self.record_update_time(&object);
+            }
         }
         self.ledger.save().await
     }

@@ -42,6 +42,9 @@ pub(super) struct Record {
     /// For an entity: whether it was disabled in Conclave, and not by an import.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_offboarded: bool,
+    /// For a disabled entity: its update time when it last matched the source. An offboarding changes only that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) update_time: Option<String>,
     /// The digest of both sides when the operator chose Conclave's.
     pub(super) kept: Option<String>,
     /// For a KV mount: its accessor at the source, which marks the imported versions.

@@ -2,6 +2,7 @@
 
 use super::{
     change::{Change, Decision, digest_of_both},
+    ledger::Record,
     namespace::NamespaceCopy,
     options::Choice,
 };
@@ -64,9 +65,22 @@ impl NamespaceCopy<'_> {
         }
     }
 
+    /// Marks an entity's last update as the import's own.
+    pub(super) fn record_update_time(&mut self, object: &Object) {
+        let time = self
+            .disabled_entity(object)
+            .map(|entity| entity.last_update_time.clone());
+        self.update_record(object, |record| record.update_time = time);
+    }
+
     fn is_offboarded(&self, object: &Object) -> bool {
-        let is_recorded = || self.record(object).is_some_and(|record| record.is_offboarded);
-        self.disabled_entity(object).is_some() && (is_recorded() || !self.is_as_imported(object))
+        let Some(entity) = self.disabled_entity(object) else {
+            return false;
+        };
+        let is_updated = |time: &String| *time != entity.last_update_time;
+        let is_recorded =
+            |record: &Record| record.is_offboarded || record.update_time.as_ref().is_some_and(is_updated);
+        self.record(object).is_some_and(is_recorded) || !self.is_as_imported(object)
     }
 
     pub(super) fn disabled_entity(&self, object: &Object) -> Option<&Entity> {
