@@ -23,6 +23,14 @@ use sha2::{Digest, Sha256};
 
 const NAMESPACE: &str = "team/inner";
 
+/// The path of the destination's records of imports from `source`.
+async fn ledger_path(source: &Vault) -> String {
+    let cluster_id = source.get("sys/seal-status").await.json()["cluster_id"].take();
+    let digest = Sha256::digest(cluster_id.as_str().expect("an ID"));
+    let source_id = u64::from_be_bytes(std::array::from_fn(|position| digest[position]));
+    format!("sys/import/records/{source_id:016x}")
+}
+
 #[tokio::test]
 async fn nested_namespaces_move_with_their_mounts_roles_and_identities() {
     let (old, new) = start().await;
@@ -138,10 +146,7 @@ async fn a_revoked_token_is_reported_even_if_its_record_lacks_the_local_accessor
     let credentials = import.file(&json!({"auth/token": {"tokens": [token.token()]}}).to_string());
     import.report(&["--credentials", &credentials], 0).await;
     // The record as older imports wrote it.
-    let cluster_id = source.get("sys/seal-status").await.json()["cluster_id"].take();
-    let digest = Sha256::digest(cluster_id.as_str().expect("an ID"));
-    let source_id = u64::from_be_bytes(std::array::from_fn(|position| digest[position]));
-    let ledger = format!("sys/import/records/{source_id:016x}");
+    let ledger = ledger_path(&source).await;
     let key = format!("#auth/token/{accessor}");
     let records = destination.get(&ledger).await.expect(200).json()["data"]["records"].take();
     assert!(records[&key]["local_accessor"].is_string(), "{records}");

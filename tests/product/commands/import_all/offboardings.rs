@@ -1,6 +1,6 @@
 //! An import keeps people locked out who were disabled in Conclave.
 
-use super::command::Import;
+use super::{command::Import, ledger_path};
 use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::json;
 
@@ -168,17 +168,30 @@ async fn offboarding_someone_whom_an_import_has_disabled_lasts() {
     let (old, new) = tokio::join!(cluster(), cluster());
     let (source, destination) = (Vault::root(&old), Vault::root(&new));
     let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
-    for name in ["ada", "kim"] {
+    for name in ["ada", "kim", "legacy"] {
         write(&source, (name, name), true, None).await;
     }
     import.report(&[], 0).await;
     import.report(&[], 0).await.assert_nothing_copied();
-    new.succeed(&["user", "offboard", "ada", "--yes"]);
-    for name in ["ada", "kim"] {
+    // Release 0.4 recorded no update time.
+    let ledger = ledger_path(&source).await;
+    let mut records = destination.get(&ledger).await.expect(200).json()["data"]["records"].take();
+    let record = records["identity/entity/id/legacy"].as_object_mut();
+    record.expect("a record").remove("update_time").expect("a time");
+    destination
+        .post(&ledger, json!({"records": records}))
+        .await
+        .expect(204);
+    for name in ["ada", "legacy"] {
+        new.succeed(&["user", "offboard", name, "--yes"]);
+    }
+    for name in ["ada", "kim", "legacy"] {
         write(&source, (name, name), false, None).await;
     }
-    let path = "identity/entity/name/ada";
-    assert_eq!(import.report(&[], 5).await.status(path), "conflict");
-    assert!(is_disabled(&destination, path).await);
+    let report = import.report(&[], 5).await;
+    for path in ["identity/entity/name/ada", "identity/entity/name/legacy"] {
+        assert_eq!(report.status(path), "conflict");
+        assert!(is_disabled(&destination, path).await);
+    }
     assert!(!is_disabled(&destination, "identity/entity/name/kim").await);
 }

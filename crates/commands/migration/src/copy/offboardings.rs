@@ -77,9 +77,9 @@ impl NamespaceCopy<'_> {
         let Some(entity) = self.disabled_entity(object) else {
             return false;
         };
-        let is_updated = |time: &String| *time != entity.last_update_time;
-        let is_recorded =
-            |record: &Record| record.is_offboarded || record.update_time.as_ref().is_some_and(is_updated);
+        // Release 0.4 recorded no time, so an offboarding since its import cannot be ruled out.
+        let time = Some(&entity.last_update_time);
+        let is_recorded = |record: &Record| record.is_offboarded || record.update_time.as_ref() != time;
         self.record(object).is_some_and(is_recorded) || !self.is_as_imported(object)
     }
 
@@ -112,7 +112,7 @@ impl NamespaceCopy<'_> {
         let digest = digest_of_both(object, &change.source_fields, fields.as_ref());
         let was_kept = self.record(object).and_then(|record| record.kept.as_ref()) == Some(&digest);
         let reason =
-            format!("it would undo an offboarding and unlock {logins}, so --overwrite needs this exact path");
+            format!("it could undo an offboarding and unlock {logins}, so --overwrite needs this exact path");
         match &mut change.decision {
             Decision::Held(Status::Conflict, text) if needs_choice => *text = format!("{text}; {reason}"),
             decision if !decision.writes() => {}
